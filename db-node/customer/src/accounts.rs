@@ -1,10 +1,10 @@
 //! Buyer and seller accounts. Usernames and ids are unique per role.
 
 use agora_proto::common::{Code, Refusal};
-use agora_proto::customer::{
+use agora_proto::limits::{DISPLAY_NAME_CHARS, USERNAME_CHARS};
+use agora_proto::v1::customer::{
     Account, AccountCreated, CreateAccount, Credentials, GetAccount, GetCredentials, response::Body,
 };
-use agora_proto::limits::{DISPLAY_NAME_CHARS, USERNAME_CHARS};
 
 use crate::keys::{Role, UserKey};
 use crate::state::CustomerDb;

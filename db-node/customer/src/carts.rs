@@ -5,10 +5,10 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::{self, Code, Refusal};
-use agora_proto::customer::{
+use agora_proto::limits::{CART_LINE_UNITS, CART_LINES};
+use agora_proto::v1::customer::{
     AddToCart, CartSaved, ClearCart, Done, GetCart, RemoveFromCart, SaveCart, response::Body,
 };
-use agora_proto::limits::{CART_LINE_UNITS, CART_LINES};
 
 use crate::state::CustomerDb;
 use crate::validate;
@@ -93,5 +93,10 @@ impl CustomerDb {
         let token = validate::token_hash(&query.token_hash)?;
         let buyer_id = self.sessions.buyer(&token, self.clock.now())?;
         Ok(Body::Cart(self.carts.to_wire(&token, buyer_id)))
+    }
+
+    pub(crate) fn get_saved_cart(&self, query: &GetCart) -> Result<Body, Refusal> {
+        let buyer_id = self.sessions.buyer(&validate::token_hash(&query.token_hash)?, self.clock.now())?;
+        Ok(Body::Cart(self.carts.saved_to_wire(buyer_id)))
     }
 }

@@ -1,65 +1,40 @@
-//! Decodes and dispatches commands.
+//! Admits and dispatches commands.
 //!
 //! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
-use agora_machine::{Malformed, Timestamp};
+use agora_machine::internal::{EDITS, OPERATIONS, ORDERS};
+use agora_machine::{FIRST_CLUSTER_VERSION, Malformed, Timestamp};
 use agora_proto::common::{Code, Refusal};
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::{Command, Done, response::Body};
-use agora_proto::limits::COMMAND_BYTES;
-use agora_proto::orders;
+use agora_proto::v1::customer::{Done, command::Body as Change, response::Body};
 use bytes::Bytes;
-use prost::Message;
 
-use crate::dedup::DedupKeys;
-use crate::keys::TokenHash;
-use crate::response::{Reply, respond};
+use crate::calls::{Parsed, parse_command, respond};
 use crate::state::CustomerDb;
-use crate::{extension, validate};
 
-/// A well-formed command.
-pub(crate) struct Parsed {
-    session: Option<TokenHash>,
-    once: Option<DedupKeys>,
-    work: Work,
+/// Who may send a command.
+#[derive(PartialEq)]
+enum Sender {
+    Frontend,
+    Operator,
 }
 
-/// The body of a command from `customer.proto` or from `orders.proto`. Their other fields are the same.
-pub(crate) enum Work {
-    Customer(Change),
-    Orders(orders::command::Body),
-}
-
-pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Malformed> {
-    if bytes.len() > COMMAND_BYTES {
-        return Err(Malformed(format!("a command has at most {COMMAND_BYTES} bytes, not {}", bytes.len())));
+/// The cluster version that a command needs, and who may send it.
+fn requirements(change: &Change) -> (u32, Sender) {
+    use Change::*;
+    match change {
+        CreateAccount(_) | OpenSession(_) | CloseSession(_) | TouchSession(_) | AddToCart(_)
+        | RemoveFromCart(_) | SaveCart(_) | ClearCart(_) | BeginPurchase(_) | CompletePurchase(_)
+        | AbortPurchase(_) | SettlePurchase(_) | ClaimPurchases(_) | Sweep(_) | ClaimKey(_) => {
+            (FIRST_CLUSTER_VERSION, Sender::Frontend)
+        }
+        LogIn(_) | FailLogin(_) | ChangePassword(_) | CloseAccount(_) => (EDITS, Sender::Frontend),
+        FinishWithdrawals(_) | InitSigningKey(_) => (EDITS, Sender::Frontend),
+        SetDisabled(_) => (EDITS, Sender::Operator),
+        RotateSigningKey(_) | RecordBackup(_) => (OPERATIONS, Sender::Operator),
+        BeginOrder(_) | ChangeLine(_) | AdvanceRefund(_) | ClaimRefunds(_) => (ORDERS, Sender::Frontend),
+        // A command that is missing above is refused at every version.
+        _ => (u32::MAX, Sender::Operator),
     }
-    let command = Command::decode(bytes).map_err(|error| Malformed(format!("no command: {error}")))?;
-    let malformed = |refusal: Refusal| Malformed(format!("{} {}", refusal.field, refusal.detail));
-    let once = command.idempotency.as_ref().map(|key| DedupKeys::new(key, command.claim.as_ref()));
-    let once = once.transpose().map_err(malformed)?;
-    if once.is_none() && command.claim.is_some() {
-        return Err(Malformed("a claim without an idempotency key".into()));
-    }
-    let session = Some(&command.session).filter(|session| !session.is_empty());
-    let session = session.map(validate::token_hash).transpose().map_err(malformed)?;
-    let work = command.body.map(Work::Customer);
-    let work = work.or_else(|| orders::Command::decode(bytes).ok()?.body.map(Work::Orders));
-    let work = work.ok_or_else(|| Malformed("a command without a body, or of a later version".into()))?;
-    Ok(Parsed { session, once, work })
-}
-
-fn needs_edits(change: &Change) -> bool {
-    matches!(
-        change,
-        Change::LogIn(_)
-            | Change::FailLogin(_)
-            | Change::ChangePassword(_)
-            | Change::CloseAccount(_)
-            | Change::SetDisabled(_)
-            | Change::FinishWithdrawals(_)
-            | Change::InitSigningKey(_)
-    )
 }
 
 /// What a nearly full disk refuses, besides new purchases. Logins and running sagas go on.
@@ -78,15 +53,11 @@ fn is_new_work(change: &Change) -> bool {
 impl CustomerDb {
     /// Whether only an operator may send this command.
     pub fn is_operator_command(command: &[u8]) -> bool {
-        match parse(command) {
-            Ok(parsed) => matches!(parsed.work, Work::Customer(Change::SetDisabled(_))),
-            Err(_) => extension::parse(command).is_some(),
-        }
+        parse_command(command).is_ok_and(|parsed| requirements(&parsed.change).1 == Sender::Operator)
     }
 
     pub(crate) fn reads_history(&self, command: &[u8]) -> bool {
-        let Ok(Parsed { once, work, .. }) = parse(command) else { return false };
-        let Work::Customer(change) = work else { return true };
+        let Ok(Parsed { once, change, .. }) = parse_command(command) else { return false };
         matches!(
             change,
             Change::BeginPurchase(_)
@@ -95,6 +66,10 @@ impl CustomerDb {
                 | Change::SettlePurchase(_)
                 | Change::ClaimPurchases(_)
                 | Change::Sweep(_)
+                | Change::BeginOrder(_)
+                | Change::ChangeLine(_)
+                | Change::AdvanceRefund(_)
+                | Change::ClaimRefunds(_)
         ) || once.is_some() && self.system.dedup_reads_history(&self.answers, command)
     }
 
@@ -104,51 +79,27 @@ impl CustomerDb {
         if is_control {
             return respond(Ok(Body::Done(Done {})));
         }
-        let Parsed { session, once, work } = match parse(command) {
+        let Parsed { session, once, change } = match parse_command(command) {
             Ok(parsed) => parsed,
-            Err(Malformed(why)) => {
-                return match extension::parse(command) {
-                    Some(change) => self.apply_extension(now, change),
-                    None => respond(Err(Refusal::new(Code::MalformedRequest, why))),
-                };
-            }
+            Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
         };
         // Before deduplication: an older build cannot parse these, and so records nothing.
-        if let Err(too_new) = self.check_version(&work) {
+        if let Err(too_new) = self.system.require(requirements(&change).0) {
             return respond(Err(too_new));
         }
-        if let Work::Customer(change) = &work
-            && let Some(throttled) = self.throttled(now, change)
-        {
+        if let Some(throttled) = self.throttled(now, &change) {
             return respond(Ok(Body::Throttled(throttled)));
         }
         if let Some(Err(ended)) = session.map(|session| self.sessions.active(&session, now)) {
             return respond(Err(ended));
         }
         match once {
-            Some(once) => self.execute_once(now, &once, self.header(command, &work), work),
-            None => Reply::encode(self.execute(now, work)),
+            Some(once) => self.execute_once(now, &once, self.header(command, &change), change),
+            None => respond(self.execute(now, change)),
         }
     }
 
-    fn check_version(&self, work: &Work) -> Result<(), Refusal> {
-        match work {
-            Work::Customer(change) if needs_edits(change) && !self.system.has_edits() => {
-                Err(Refusal::upgrade_pending())
-            }
-            Work::Customer(_) => Ok(()),
-            Work::Orders(_) => self.system.require_orders(),
-        }
-    }
-
-    pub(crate) fn execute(&mut self, now: Timestamp, work: Work) -> Result<Reply, Refusal> {
-        match work {
-            Work::Customer(change) => self.execute_change(now, change).map(Reply::Customer),
-            Work::Orders(command) => self.execute_order(now, command),
-        }
-    }
-
-    fn execute_change(&mut self, now: Timestamp, change: Change) -> Result<Body, Refusal> {
+    pub(crate) fn execute(&mut self, now: Timestamp, change: Change) -> Result<Body, Refusal> {
         if is_new_work(&change) {
             self.system.check_disk_space()?;
         }
@@ -175,6 +126,16 @@ impl CustomerDb {
             Change::InitSigningKey(offered) => self.init_signing_key(offered),
             Change::Sweep(_) => Ok(self.sweep(now)),
             Change::ClaimKey(_) => Ok(Body::Done(Done {})),
+            Change::RotateSigningKey(rotation) => self.rotate_signing_key(now, rotation),
+            Change::RecordBackup(_) => {
+                self.last_backup_ms.insert((), self.system.date_ms(now));
+                Ok(self.last_backup())
+            }
+            Change::BeginOrder(order) => self.begin_order(now, order),
+            Change::ChangeLine(command) => self.change_line(now, command),
+            Change::AdvanceRefund(command) => self.advance_refund(&command),
+            Change::ClaimRefunds(command) => self.claim_refunds(now, &command),
+            _ => Err(Refusal::new(Code::MalformedRequest, "a command of a later version")),
         }
     }
 }

@@ -17,10 +17,10 @@
 //! - A refused command changes only the time, the login throttle and the deduplication table.
 
 mod accounts;
+mod calls;
 mod carts;
 mod commands;
 mod dedup;
-mod extension;
 mod keys;
 mod limits;
 mod login;
@@ -29,8 +29,6 @@ mod orders;
 mod purchases;
 mod queries;
 mod recovery;
-mod response;
-mod sales;
 mod scan;
 mod security;
 mod sessions;

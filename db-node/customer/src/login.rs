@@ -6,11 +6,11 @@
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::credential::fold_username;
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::{
-    Attempt, Challenge, Credentials, GetChallenge, LogIn, LoggedIn, Proof, Throttled, response::Body,
-};
 use agora_proto::key_hash;
+use agora_proto::v1::customer::{
+    Attempt, Challenge, Credentials, GetChallenge, LogIn, LoggedIn, Proof, Throttled,
+    command::Body as Change, response::Body,
+};
 
 use crate::accounts::bad_credentials;
 use crate::keys::UserKey;

@@ -7,7 +7,7 @@ use agora_machine::{
 use bytes::Bytes;
 
 use crate::state::CustomerDb;
-use crate::{commands, extension, queries};
+use crate::{calls, queries};
 
 impl StateMachine for CustomerDb {
     const RULES: u32 = 3;
@@ -18,9 +18,7 @@ impl StateMachine for CustomerDb {
     }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
-        commands::parse(command)
-            .map(drop)
-            .or_else(|malformed| extension::parse(command).map(drop).ok_or(malformed))
+        calls::parse_command(command).map(drop)
     }
 
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {

@@ -3,12 +3,12 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, Refusal};
-use agora_proto::customer::{
-    AbortPurchase, BeginPurchase, CompletePurchase, GetPurchase, ListPurchases, PurchaseCursor, PurchaseLine,
-    PurchasePage, response::Body,
-};
 use agora_proto::limits::{
     AUTHORIZATION_ID_CHARS, CART_LINES, ITEM_NAME_CHARS, PAGE_ITEMS_MAX, PRICE_MAX_CENTS,
+};
+use agora_proto::v1::customer::{
+    AbortPurchase, BeginPurchase, CompletePurchase, GetPurchase, ListPurchases, PurchaseCursor, PurchaseLine,
+    PurchasePage, response::Body,
 };
 
 use crate::keys::{PurchaseKey, TokenHash, UserKey};

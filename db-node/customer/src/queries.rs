@@ -1,19 +1,15 @@
-//! Decodes and dispatches queries. Expiry is judged by log time. The local clock only affects hints, such as
+//! Dispatches queries. Expiry is judged by log time. The local clock only affects hints, such as
 //! whether a session needs a touch.
 
 use agora_machine::{Malformed, Timestamp};
-use agora_proto::customer::{Query, query::Body as Question, response::Body};
-use agora_proto::limits::COMMAND_BYTES;
+use agora_proto::v1::customer::{query::Body as Question, response::Body};
 use bytes::Bytes;
-use prost::Message;
 
-use crate::response::respond;
+use crate::calls::{no_body, parse_query, respond};
 use crate::state::CustomerDb;
 
 pub(crate) fn reads_history(query: &[u8]) -> bool {
-    let Some(question) = Query::decode(query).ok().and_then(|query| query.body) else {
-        return crate::extension::reads_history(query) || crate::orders::reads_history(query);
-    };
+    let Ok(question) = parse_query(query) else { return false };
     matches!(
         question,
         Question::ListPurchases(_)
@@ -21,23 +17,16 @@ pub(crate) fn reads_history(query: &[u8]) -> bool {
             | Question::GetOver(_)
             | Question::ListSales(_)
             | Question::MatchKey(_)
+            | Question::GetAnyPurchase(_)
+            | Question::ListOrders(_)
+            | Question::ListSoldLines(_)
+            | Question::HasBought(_)
     )
 }
 
 impl CustomerDb {
     pub(crate) fn answer(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        if query.len() > COMMAND_BYTES {
-            return Err(Malformed(format!("a query has at most {COMMAND_BYTES} bytes, not {}", query.len())));
-        }
-        let decoded = Query::decode(query).map_err(|error| Malformed(format!("no query: {error}")))?;
-        let Some(question) = decoded.body else {
-            let unknown = || Malformed("a query without a body, or of a later version".into());
-            return self
-                .answer_orders(query)
-                .or_else(|| self.answer_extension(local_now, query))
-                .ok_or_else(unknown);
-        };
-        Ok(respond(match question {
+        Ok(respond(match parse_query(query)? {
             Question::GetCredentials(query) => self.get_credentials(&query),
             Question::GetSession(query) => self.get_session(local_now, &query),
             Question::GetCart(query) => self.get_cart(&query),
@@ -50,6 +39,25 @@ impl CustomerDb {
             Question::ListSales(query) => self.list_sales(&query, None).map(|(_, page)| Body::SalePage(page)),
             Question::ListWithdrawals(_) => Ok(self.list_withdrawals(local_now)),
             Question::MatchKey(key) => self.match_key(&key),
+            // The log's own time stands still in an idle group.
+            Question::GetSigningKeys(_) => Ok(self.signing_keys(self.clock.now().max(local_now))),
+            Question::GetLastBackup(_) => self.system.require_operations().map(|()| self.last_backup()),
+            Question::GetAnyPurchase(_) => {
+                let id = self.purchases.any_completed();
+                Ok(Body::PurchaseId(id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()))
+            }
+            Question::ListOrders(query) => self.list_orders(&query),
+            Question::ListSoldLines(query) => self.list_sold_lines(&query),
+            Question::GetUnfinishedRefunds(_) => {
+                Ok(Body::Unfinished(self.orders.refunds.to_wire(self.clock.now())))
+            }
+            Question::HasBought(query) => self.has_bought(&query),
+            Question::GetSavedCart(query) => self.get_saved_cart(&query),
+            _ => return Err(no_body("query")),
         }))
+    }
+
+    pub(crate) fn last_backup(&self) -> Body {
+        Body::LastBackupMs(self.last_backup_ms.get(&()).copied().unwrap_or(0))
     }
 }

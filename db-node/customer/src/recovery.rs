@@ -3,10 +3,10 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, Refusal};
-use agora_proto::customer::{
+use agora_proto::limits::{PURCHASES_AT_ONCE, PURCHASES_CLAIMED, RESERVATION_KEPT};
+use agora_proto::v1::customer::{
     ClaimPurchases, ClaimedPurchases, GetOver, Over, SettlePurchase, response::Body,
 };
-use agora_proto::limits::{PURCHASES_AT_ONCE, PURCHASES_CLAIMED, RESERVATION_KEPT};
 
 use crate::keys::ClaimKey;
 use crate::limits::ms;

@@ -2,8 +2,7 @@
 
 use agora_machine::Order;
 use agora_proto::common::Role;
-use agora_proto::customer::{Account, GetAccount, Purchase, response::Body};
-use agora_proto::orders::{LineState, Refund};
+use agora_proto::v1::customer::{Account, GetAccount, LineState, Purchase, Refund, response::Body};
 
 use crate::keys::PurchaseKey;
 use crate::state::CustomerDb;

@@ -2,7 +2,7 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
-use agora_proto::customer::{
+use agora_proto::v1::customer::{
     ChangePassword, CloseAccount, Done, GetAccount, SetDisabled, Withdrawals, response::Body,
 };
 

@@ -24,10 +24,10 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::{self, Code, Refusal};
-use agora_proto::customer::{
+use agora_proto::limits::SESSION_IDLE;
+use agora_proto::v1::customer::{
     CloseSession, Done, GetSession, OpenSession, Session, SessionOpened, TouchSession, response::Body,
 };
-use agora_proto::limits::SESSION_IDLE;
 
 use crate::accounts::bad_credentials;
 use crate::keys::{Role, TokenHash, UserKey};

@@ -2,8 +2,7 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
-use agora_proto::customer::{SigningKey, response::Body};
-use agora_proto::customer_extension::{RetiredKey, RotateSigningKey, SigningKeys};
+use agora_proto::v1::customer::{RetiredKey, RotateSigningKey, SigningKey, SigningKeys, response::Body};
 
 use crate::state::CustomerDb;
 use crate::tables::security::RetiredKeyRow;
@@ -24,10 +23,10 @@ impl CustomerDb {
         &mut self,
         now: Timestamp,
         rotation: RotateSigningKey,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Body, Refusal> {
         let (new, current) = (validate(&rotation.new.unwrap_or_default())?, self.current_key());
         if current.as_ref().is_some_and(|key| key.pkcs8 == new) {
-            return Ok(());
+            return Ok(self.signing_keys(now));
         }
         if current != rotation.old {
             return Err(Refusal::field("old", "the key has changed meanwhile: try again"));
@@ -49,10 +48,10 @@ impl CustomerDb {
         }
         self.security.signing_key.insert((), new);
         self.security.retired_keys.insert((), retired);
-        Ok(())
+        Ok(self.signing_keys(now))
     }
 
-    pub(crate) fn signing_keys(&self, now: Timestamp) -> SigningKeys {
+    pub(crate) fn signing_keys(&self, now: Timestamp) -> Body {
         let mut keys = SigningKeys::default();
         keys.current = self.current_key();
         for row in
@@ -62,7 +61,7 @@ impl CustomerDb {
             (key.pkcs8, key.retired_at_ms) = (row.pkcs8.clone().into(), row.retired_at_ms);
             keys.retired.push(key);
         }
-        keys
+        Body::SigningKeys(keys)
     }
 
     fn current_key(&self) -> Option<SigningKey> {

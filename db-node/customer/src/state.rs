@@ -2,12 +2,12 @@
 
 use agora_machine::{
     ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, History, Record, System, Table, TableId,
+    Timestamp,
 };
 
 use crate::keys::Role;
 use crate::tables::accounts::Accounts;
 use crate::tables::carts::Carts;
-use crate::tables::clock::Clock;
 use crate::tables::orders::Orders;
 use crate::tables::purchases::Purchases;
 use crate::tables::security::Security;
@@ -155,5 +155,31 @@ impl CustomerDb {
             }
         }
         Ok(())
+    }
+}
+
+/// The time of the last applied command. It is stored so that queries can use it, and so that it stays monotonic
+/// across restarts.
+#[derive(Clone, Debug)]
+pub(crate) struct Clock {
+    pub(crate) rows: Table<(), u64>,
+}
+
+impl Clock {
+    pub(crate) fn new(id: TableId) -> Self {
+        Clock { rows: Table::new(id) }
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        Timestamp(self.rows.get(&()).copied().unwrap_or_default())
+    }
+
+    /// Moves the time forward, never back, and returns it.
+    pub(crate) fn advance(&mut self, to: Timestamp) -> Timestamp {
+        let now = self.now();
+        if to > now {
+            self.rows.insert((), to.0);
+        }
+        now.max(to)
     }
 }

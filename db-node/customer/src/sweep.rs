@@ -5,8 +5,8 @@
 //! wrong clock only causes an empty sweep.
 
 use agora_machine::Timestamp;
-use agora_proto::customer::{Command, Done, Sweep, command, response::Body};
 use agora_proto::limits::ANSWER_KEPT;
+use agora_proto::v1::customer::{Command, Done, Sweep, command, response::Body};
 use bytes::Bytes;
 use prost::Message;
 
@@ -37,13 +37,7 @@ impl CustomerDb {
         let lag_ms = now.0.saturating_sub(self.clock.now().0);
         let any_leased = !self.purchases.unfinished.rows.is_empty() || !self.orders.refunds.rows.is_empty();
         let must_advance = any_leased && lag_ms >= ms(TIME_LAG_PROPOSED);
-        (any_expired || must_advance).then(|| {
-            let command = Command {
-                idempotency: None,
-                body: Some(command::Body::Sweep(Sweep {})),
-                ..Command::default()
-            };
-            command.encode_to_vec().into()
-        })
+        (any_expired || must_advance)
+            .then(|| Command::from(command::Body::Sweep(Sweep {})).encode_to_vec().into())
     }
 }

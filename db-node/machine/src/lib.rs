@@ -38,3 +38,9 @@ pub use system::{
 };
 pub use table::Table;
 pub use time::Timestamp;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::system::cluster::{EDITS, OPERATIONS, ORDERS};
+}

@@ -2,8 +2,7 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
-use agora_proto::customer::response::Body;
-use agora_proto::orders::{Address, BeginOrder};
+use agora_proto::v1::customer::{Address, BeginOrder, response::Body};
 
 use crate::keys::{PurchaseKey, Role, SaleKey, UserKey};
 use crate::state::CustomerDb;
@@ -12,7 +11,7 @@ use crate::validate;
 
 impl CustomerDb {
     /// The address is stored from the start, so that a finisher can complete the purchase. A retry keeps it.
-    pub(super) fn begin_order(&mut self, now: Timestamp, order: BeginOrder) -> Result<Body, Refusal> {
+    pub(crate) fn begin_order(&mut self, now: Timestamp, order: BeginOrder) -> Result<Body, Refusal> {
         let begin = order.purchase.unwrap_or_default();
         let id = validate::purchase_id(&begin.purchase_id)?;
         order.ship_to.as_ref().map_or(Ok(()), Address::validate)?;

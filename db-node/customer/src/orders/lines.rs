@@ -5,11 +5,11 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, ItemId, Refusal};
-use agora_proto::customer::{ClaimPurchases, Done};
 use agora_proto::limits::TRACKING_CHARS;
 use agora_proto::message;
-use agora_proto::orders::response::Body;
-use agora_proto::orders::{AdvanceRefund, ChangeLine, LineChanged, Refund, RefundStep, Refunds};
+use agora_proto::v1::customer::{
+    AdvanceRefund, ChangeLine, ClaimPurchases, Done, LineChanged, Refund, RefundStep, Refunds, response::Body,
+};
 use bytes::Bytes;
 
 use crate::keys::{LineKey, SaleKey, UserKey};
@@ -28,7 +28,7 @@ struct Found {
 }
 
 impl CustomerDb {
-    pub(super) fn change_line(&mut self, now: Timestamp, command: ChangeLine) -> Result<Body, Refusal> {
+    pub(crate) fn change_line(&mut self, now: Timestamp, command: ChangeLine) -> Result<Body, Refusal> {
         let token = validate::token_hash(&command.token_hash)?;
         let to = Status::from_wire(command.to).filter(|to| *to != Status::Paid);
         let to = to.ok_or_else(|| Refusal::field("to", "must be shipped, cancelled or refunded"))?;
@@ -63,7 +63,7 @@ impl CustomerDb {
         Ok(Body::LineChanged(message!(LineChanged { refund: self.refund(key, &row) })))
     }
 
-    pub(super) fn advance_refund(&mut self, command: &AdvanceRefund) -> Result<Body, Refusal> {
+    pub(crate) fn advance_refund(&mut self, command: &AdvanceRefund) -> Result<Body, Refusal> {
         let key = self.find_line(&command.purchase_id, command.item)?.sale.line();
         let row = self.orders.line(key);
         let pending = match (row.pending, command.done()) {
@@ -90,7 +90,7 @@ impl CustomerDb {
         Ok(Body::Done(Done {}))
     }
 
-    pub(super) fn claim_refunds(
+    pub(crate) fn claim_refunds(
         &mut self,
         now: Timestamp,
         command: &ClaimPurchases,

@@ -1,19 +1,22 @@
-//! Purchases and sales with their addresses and statuses.
+//! Purchases and sales with their addresses and statuses. A seller's sales are the lines of completed purchases,
+//! newest first.
 
 use agora_proto::common::Refusal;
-use agora_proto::customer::{ListPurchases, Purchase};
+use agora_proto::limits::PAGE_ITEMS_MAX;
 use agora_proto::message;
-use agora_proto::orders::response::Body;
-use agora_proto::orders::{HasBought, ListSales, Order, OrderPage, Sale, SalePage};
+use agora_proto::v1::customer::{
+    HasBought, ListPurchases, ListSales, ListSoldLines, Order, OrderPage, Purchase, Sale, SaleCursor,
+    SalePage, SoldLine, SoldLinePage, response::Body,
+};
 
-use crate::keys::LineKey;
+use crate::keys::{LineKey, SaleKey, UserKey};
 use crate::limits::PURCHASES_SEARCHED;
 use crate::state::CustomerDb;
 use crate::tables::order_rows::Status;
 use crate::validate;
 
 impl CustomerDb {
-    pub(super) fn list_orders(&self, query: &ListPurchases) -> Result<Body, Refusal> {
+    pub(crate) fn list_orders(&self, query: &ListPurchases) -> Result<Body, Refusal> {
         let page = self.list_purchases(query)?;
         let orders = page.purchases.into_iter().map(|it| self.order(it)).collect::<Result<_, _>>()?;
         Ok(Body::OrderPage(message!(OrderPage {
@@ -29,18 +32,18 @@ impl CustomerDb {
         Ok(message!(Order { ship_to: self.address(purchase.buyer_id, id), purchase: Some(purchase), lines }))
     }
 
-    pub(super) fn list_sold_lines(&self, query: &ListSales) -> Result<Body, Refusal> {
+    pub(crate) fn list_sold_lines(&self, query: &ListSoldLines) -> Result<Body, Refusal> {
         let unknown = || Refusal::field("status", "must be paid, shipped, cancelled or refunded");
         let status = query.status.map(|status| Status::from_wire(status).ok_or_else(unknown)).transpose()?;
         let (keys, page) = self.list_sales(&query.page.unwrap_or_default(), status)?;
         let sales = keys.iter().zip(page.sales).map(|(key, sale)| {
             let (ship_to, state) = (self.address(sale.buyer_id, key.purchase), self.orders.line(key.line()));
-            message!(Sale { sale: Some(sale), ship_to, state: Some(state.to_wire()) })
+            message!(SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()) })
         });
-        Ok(Body::SalePage(message!(SalePage { sales: sales.collect(), next: page.next })))
+        Ok(Body::SoldLinePage(message!(SoldLinePage { sales: sales.collect(), next: page.next })))
     }
 
-    pub(super) fn has_bought(&self, query: &HasBought) -> Result<Body, Refusal> {
+    pub(crate) fn has_bought(&self, query: &HasBought) -> Result<Body, Refusal> {
         let item = validate::item(query.item)?;
         let latest = self.purchases.ids_before(query.buyer_id, u64::MAX).take(PURCHASES_SEARCHED);
         let mut lines = latest.filter_map(|(_, purchase)| {
@@ -48,5 +51,40 @@ impl CustomerDb {
             Some(self.orders.line(LineKey { purchase, line: line.try_into().ok()? }))
         });
         Ok(Body::HasBought(lines.any(|line| line.status != Status::Cancelled)))
+    }
+
+    /// A page of the sales with this status, or with any, and the key of each.
+    pub(crate) fn list_sales(
+        &self,
+        query: &ListSales,
+        status: Option<Status>,
+    ) -> Result<(Vec<SaleKey>, SalePage), Refusal> {
+        if !(1..=PAGE_ITEMS_MAX).contains(&query.limit) {
+            return Err(Refusal::field("limit", format!("must be 1 to {PAGE_ITEMS_MAX}")));
+        }
+        let SaleCursor { time, tiebreak } = query.after.unwrap_or(SaleCursor { time: u64::MAX, tiebreak: 0 });
+        let (older, limit) = (SaleKey::before(query.seller_id, (time, tiebreak)), query.limit as usize);
+        let statuses = Status::ALL.into_iter().filter(|each| status.is_none_or(|wanted| wanted == *each));
+        let mut keys: Vec<_> = statuses
+            .flat_map(|status| self.orders.sales(&self.purchases, status, older, limit + 1))
+            .collect();
+        keys.sort_unstable_by(|one, other| other.cmp(one));
+        let has_more = keys.len() > limit;
+        keys.truncate(limit);
+        let next =
+            keys.last().filter(|_| has_more).map(|it| SaleCursor { time: it.time, tiebreak: it.tiebreak });
+        let (keys, sales) = keys.into_iter().filter_map(|key| Some((key, self.sale(&key)?))).unzip();
+        Ok((keys, SalePage { sales, next }))
+    }
+
+    fn sale(&self, key: &SaleKey) -> Option<Sale> {
+        let purchase = self.purchases.indexed(key.purchase);
+        Some(Sale {
+            purchase_id: purchase.purchase_id,
+            at_ms: purchase.at_ms,
+            line: purchase.lines.into_iter().nth(key.line().line.into()),
+            buyer_id: purchase.buyer_id,
+            buyer_name: self.accounts.rows.get(&UserKey::buyer(purchase.buyer_id))?.display_name.clone(),
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! The tables of active and saved carts.
 
 use agora_machine::{CorruptRecord, Record, Table, TableId};
-use agora_proto::customer::{Cart, CartLine};
+use agora_proto::v1::customer::{Cart, CartLine};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{ItemKey, TokenHash};

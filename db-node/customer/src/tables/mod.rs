@@ -2,7 +2,6 @@
 
 pub(crate) mod accounts;
 pub(crate) mod carts;
-pub(crate) mod clock;
 pub(crate) mod order_rows;
 pub(crate) mod orders;
 pub(crate) mod purchase_row;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use agora_proto::message;
-use agora_proto::orders::{Address, LineState, LineStatus, RefundStep};
+use agora_proto::v1::customer::{Address, LineState, LineStatus, RefundStep};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::{self, Refusal};
-use agora_proto::customer::{Purchase, PurchaseLine, PurchaseState};
 use agora_proto::limits::RESERVATION_KEPT;
+use agora_proto::v1::customer::{Purchase, PurchaseLine, PurchaseState};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

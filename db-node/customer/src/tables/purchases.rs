@@ -4,7 +4,7 @@ use agora_machine::{
     Changes, CorruptRecord, History, HistoryQueue, HistoryRows, HistoryTable, Order, Record, Table, TableId,
     Timestamp, merge_by_key,
 };
-use agora_proto::customer::Purchase;
+use agora_proto::v1::customer::Purchase;
 use imbl::OrdSet;
 
 use crate::keys::{PurchaseKey, SaleKey, TokenHash};

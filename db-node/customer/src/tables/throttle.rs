@@ -5,7 +5,7 @@
 //! so a lockout ends at most one interval after the guessing does.
 
 use agora_machine::{Table, TableId, Timestamp};
-use agora_proto::customer::{Attempt, Throttled};
+use agora_proto::v1::customer::{Attempt, Throttled};
 use imbl::OrdSet;
 
 use crate::limits::DROPPED_PER_ADDED;

@@ -8,8 +8,8 @@
 //! after its lease has expired.
 
 use agora_machine::{CorruptRecord, Record, Table, TableId, Timestamp};
-use agora_proto::customer;
 use agora_proto::limits::PURCHASE_LEASE;
+use agora_proto::v1::customer;
 use imbl::OrdSet;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,8 @@
 //! Example-based tests and their harness. `random` checks against a model.
+#![allow(clippy::disallowed_types, reason = "the retired messages must still get their responses")]
 
 mod accounts;
+mod calls;
 mod carts;
 mod dedup;
 mod extension;

@@ -13,15 +13,15 @@ pub const FIRST_CLUSTER_VERSION: u32 = 2;
 /// another state or response, and keep the old behavior for entries that precede the raise.
 pub const CLUSTER_VERSION: u32 = ORDERS;
 /// Adds delivery addresses, shipping, refunds, item details and category names.
-pub(super) const ORDERS: u32 = 8;
+pub const ORDERS: u32 = 8;
 /// Adds the rotation of the JWT key, and the date of the last backup.
-pub(super) const OPERATIONS: u32 = 7;
+pub const OPERATIONS: u32 = 7;
 /// Moves history to disk, lifts the limits on its size, and refuses new work while the disks are nearly full.
 const HISTORY: u32 = 6;
 /// Makes client sessions per user.
 pub(super) const USER_SESSIONS: u32 = 5;
 /// Adds edits of items and accounts, folded usernames, the login throttle and session eviction.
-pub(super) const EDITS: u32 = 4;
+pub const EDITS: u32 = 4;
 /// Adds client sessions and the fair deduplication budget.
 pub(super) const CLIENT_SESSIONS: u32 = 3;
 

@@ -3,7 +3,7 @@
 //! They stay empty until the first control entry, so a log without one replays as it always did.
 
 mod call;
-mod cluster;
+pub(crate) mod cluster;
 mod sessions;
 mod shares;
 #[cfg(test)]
@@ -168,7 +168,9 @@ impl System {
         self.require(cluster::ORDERS)
     }
 
-    fn require(&self, needed: u32) -> Result<(), Refusal> {
+    /// Admits a call that needs this cluster version.
+    #[doc(hidden)]
+    pub fn require(&self, needed: u32) -> Result<(), Refusal> {
         if self.cluster.version >= needed { Ok(()) } else { Err(Refusal::needs_version(needed)) }
     }
 
