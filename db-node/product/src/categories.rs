@@ -4,11 +4,11 @@ use agora_machine::{Changes, CorruptRecord, Record, Table, TableId};
 use agora_proto::common::Refusal;
 use agora_proto::keyword::{are_same, folded};
 use agora_proto::message;
-use agora_proto::product_extension::{Category, CategoryPage};
+use agora_proto::v1::product::{Category, CategoryPage};
 use imbl::OrdSet;
 
 use crate::bounds::CATEGORY_NAMES_MAX;
-use crate::rows::category::CategoryName;
+use crate::rows::details::CategoryName;
 use crate::validate;
 
 /// Numbers are assigned from here, away from those that sellers usually choose.

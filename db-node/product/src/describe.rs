@@ -1,11 +1,10 @@
 //! Sellers' commands that set details or name a category.
 
 use agora_proto::common::Refusal;
-use agora_proto::product::response::Body;
-use agora_proto::{message, product as proto, product_extension as extension};
+use agora_proto::message;
+use agora_proto::v1::product::{self as proto, response::Body};
 
-use crate::rows::category::CategoryName;
-use crate::rows::details::{Details, View};
+use crate::rows::details::{CategoryName, Details, View};
 use crate::rows::item::{Item, ItemKey};
 use crate::state::ProductDb;
 use crate::validate;
@@ -13,7 +12,7 @@ use crate::validate;
 impl ProductDb {
     pub(crate) fn register_with_details(
         &mut self,
-        command: &extension::RegisterItem,
+        command: &proto::RegisterDescribedItem,
     ) -> Result<Body, Refusal> {
         let mut item = command.item.clone().unwrap_or_default();
         let details = Details::from(command.details.clone().unwrap_or_default());
@@ -37,8 +36,8 @@ impl ProductDb {
         &mut self,
         key: ItemKey,
         edit: &proto::EditItem,
-        changes: &extension::EditItem,
-    ) -> Result<extension::Item, Refusal> {
+        changes: &proto::EditDescribedItem,
+    ) -> Result<proto::DescribedItem, Refusal> {
         self.own(edit.seller_id, key)?;
         let details = edited(self.details.get(key).cloned().unwrap_or_default(), changes);
         validate::details(&details)?;
@@ -51,8 +50,8 @@ impl ProductDb {
         Ok(self.with_details(key, &item, View::Full))
     }
 
-    pub(crate) fn with_details(&self, key: ItemKey, item: &Item, view: View) -> extension::Item {
-        message!(extension::Item {
+    pub(crate) fn with_details(&self, key: ItemKey, item: &Item, view: View) -> proto::DescribedItem {
+        message!(proto::DescribedItem {
             item: Some(item.to_proto(key)),
             details: self.details.get(key).map(|details| details.to_proto(view)),
             category_name: self.category_names.name(key.category).into(),
@@ -60,7 +59,7 @@ impl ProductDb {
     }
 }
 
-fn edited(old: Details, edit: &extension::EditItem) -> Details {
+fn edited(old: Details, edit: &proto::EditDescribedItem) -> Details {
     Details {
         sku: edit.sku.clone().unwrap_or(old.sku),
         title: edit.title.clone().unwrap_or(old.title),

@@ -1,8 +1,7 @@
 //! Feedback: one vote per buyer and item, counted for the item and for its seller.
 
 use agora_proto::common::Refusal;
-use agora_proto::product as proto;
-use agora_proto::product::response::Body;
+use agora_proto::v1::product::{self as proto, response::Body};
 
 use crate::bounds::VOTES_MAX;
 use crate::items::not_found;

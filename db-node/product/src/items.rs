@@ -2,8 +2,7 @@
 
 use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::UNITS_MAX;
-use agora_proto::product as proto;
-use agora_proto::product::response::Body;
+use agora_proto::v1::product::{self as proto, response::Body};
 
 use crate::bounds::{CATEGORIES_MAX, ITEMS_MAX, SWEEP_MOST};
 use crate::rows::books::Movement;

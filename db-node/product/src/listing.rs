@@ -3,8 +3,8 @@
 use agora_machine::Order;
 use agora_proto::common::{ItemId, Refusal};
 use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
-use agora_proto::product_extension::{self as extension, PriceCursor, Sort, search};
-use agora_proto::{message, product as proto};
+use agora_proto::message;
+use agora_proto::v1::product::{self as proto, PriceCursor, Sort, sorted_search};
 use prost::Message;
 
 use crate::bounds::PAGE_BYTES;
@@ -47,7 +47,7 @@ impl ProductDb {
         Ok(Found::ranked(self.corpus().find(&text_query(query)?)))
     }
 
-    pub(crate) fn search_sorted(&self, query: extension::Search) -> Result<Found, Refusal> {
+    pub(crate) fn search_sorted(&self, query: proto::SortedSearch) -> Result<Found, Refusal> {
         let order = match Sort::try_from(query.sort) {
             Ok(Sort::Relevance) => None,
             Ok(Sort::PriceAscending) => Some(Order::Ascending),
@@ -55,13 +55,13 @@ impl ProductDb {
             _ => return Err(Refusal::field("sort", "must be price or -price")),
         };
         let text = match query.search {
-            Some(search::Search::Keywords(search)) if order.is_none() => {
+            Some(sorted_search::Search::Keywords(search)) if order.is_none() => {
                 return self.search_keywords(&search);
             }
-            Some(search::Search::Keywords(search)) => {
+            Some(sorted_search::Search::Keywords(search)) => {
                 proto::TextSearch { search: Some(search), ..Default::default() }
             }
-            Some(search::Search::Text(text)) => text,
+            Some(sorted_search::Search::Text(text)) => text,
             _ => return Err(Refusal::field("search", "must be by keywords or by text")),
         };
         let Some(order) = order else { return self.search_text(text) };
@@ -92,7 +92,7 @@ impl ProductDb {
     pub(crate) fn described_items_of_seller(
         &self,
         query: &proto::ListItemsOfSeller,
-    ) -> Result<extension::ItemPage, Refusal> {
+    ) -> Result<proto::DescribedItemPage, Refusal> {
         let Found { keys, mut next_item, .. } = self.items_of_seller(query)?;
         let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
         for (key, item) in self.offered_rows(&keys) {
@@ -104,7 +104,7 @@ impl ProductDb {
             (bytes, last) = (bytes + item.encoded_len(), Some(key.into()));
             items.push(item);
         }
-        Ok(message!(extension::ItemPage { items, next_item }))
+        Ok(message!(proto::DescribedItemPage { items, next_item }))
     }
 
     pub(crate) fn page(&self, Found { keys, next_search, next_item, .. }: Found) -> proto::ItemPage {
@@ -112,10 +112,10 @@ impl ProductDb {
         proto::ItemPage { items, next_search, next_item }
     }
 
-    pub(crate) fn page_with_details(&self, found: Found, view: View) -> extension::ItemPage {
+    pub(crate) fn page_with_details(&self, found: Found, view: View) -> proto::DescribedItemPage {
         let Found { keys, next_search, next_item, next_price } = found;
         let items = self.offered_rows(&keys).map(|(key, item)| self.with_details(key, item, view)).collect();
-        message!(extension::ItemPage { items, next_search, next_item, next_price })
+        message!(proto::DescribedItemPage { items, next_search, next_item, next_price })
     }
 
     fn offered_rows<'a>(&'a self, keys: &'a [ItemKey]) -> impl Iterator<Item = (ItemKey, &'a Item)> {

@@ -7,15 +7,14 @@ use agora_machine::{
     System, Timestamp, merge_by_key,
 };
 use agora_proto::common::{Code, Refusal};
-use agora_proto::product::response::Body;
-use agora_proto::product::{Done, Items, Response, query};
-use agora_proto::{message, product_extension as extension};
+use agora_proto::message;
+use agora_proto::v1::product::{Done, Items, Response, query, response::Body};
 use bytes::Bytes;
 use prost::Message;
 
 use crate::bounds::FORGET_ALONG;
 use crate::listing::Found;
-use crate::request::{self, Identity, Read, Request};
+use crate::request::{self, Identity, Request};
 use crate::rows::details::View;
 use crate::rows::item::ItemKey;
 use crate::state::ProductDb;
@@ -49,7 +48,7 @@ impl StateMachine for ProductDb {
             Err(Malformed(why)) => return refused(Refusal::new(Code::MalformedRequest, why)),
         };
         // Before deduplication: an older build cannot parse newer commands, and so records nothing.
-        if let Err(refusal) = self.check_version(&request) {
+        if let Err(refusal) = self.system.require(request.version()) {
             return refused(refusal);
         }
         let Some(Identity { key, fingerprint }) = identity else {
@@ -60,10 +59,7 @@ impl StateMachine for ProductDb {
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        Ok(match request::query(query)? {
-            Read::Released(query) => self.answer(local_now, query).map_or_else(refused, encode),
-            Read::Extension(query) => self.answer_extension(query)?.map_or_else(refused, encode_extension),
-        })
+        self.answer(local_now, request::query(query)?)
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
@@ -128,18 +124,6 @@ impl StateMachine for ProductDb {
 }
 
 impl ProductDb {
-    fn check_version(&self, request: &Request) -> Result<(), Refusal> {
-        match request {
-            Request::Edit { .. } | Request::Withdraw { .. } if !self.system.has_edits() => {
-                Err(Refusal::upgrade_pending())
-            }
-            Request::Return { .. } | Request::RegisterWithDetails(_) | Request::EditWithDetails { .. } => {
-                self.system.require_orders()
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Executes a new command, or replays the stored response of a retry. Refusals are stored too, so that a
     /// delayed duplicate cannot succeed after the client saw a failure. `rate_limited` is not, since it asks
     /// for a retry.
@@ -176,7 +160,7 @@ impl ProductDb {
             Request::RegisterWithDetails(item) => self.register_with_details(item),
             Request::EditWithDetails { item, edit, changes } => {
                 let item = self.edit_with_details(*item, edit, changes)?;
-                return Ok(encode_extension(extension::response::Body::Item(item)));
+                return Ok(message!(Response { described_item: Some(item) }).encode_to_vec().into());
             }
             Request::ChangePrice { seller, item, price_cents } => {
                 return self.change_price(*seller, *item, *price_cents).map(|body| self.edited(*item, body));
@@ -202,20 +186,21 @@ impl ProductDb {
         answer.map(encode)
     }
 
-    /// The response to a released edit. If the item has details or a category name, as it can from cluster version 8,
-    /// an extension response follows. Older frontends skip it as an unknown field.
-    fn edited(&self, key: ItemKey, released: Body) -> Bytes {
+    /// The response to an edit without details. An item that has details or a category name also comes described.
+    fn edited(&self, key: ItemKey, body: Body) -> Bytes {
         let is_plain = self.details.get(key).is_none() && self.category_names.name(key.category).is_empty();
-        let Some(item) = self.offered(key).filter(|_| !is_plain) else { return encode(released) };
-        let described = extension::response::Body::Item(self.with_details(key, item, View::Full));
-        [encode(released), encode_extension(described)].concat().into()
+        let described_item =
+            self.offered(key).filter(|_| !is_plain).map(|item| self.with_details(key, item, View::Full));
+        message!(Response { body: Some(body), described_item }).encode_to_vec().into()
     }
 
-    fn answer(&self, local_now: Timestamp, query: query::Body) -> Result<Body, Refusal> {
+    /// No query needs a cluster version: before version 8 there are no details to show.
+    fn answer(&self, local_now: Timestamp, query: query::Body) -> Result<Bytes, Malformed> {
         let page = |found| Body::ItemPage(self.page(found));
-        match query {
+        let described = |found, view| Body::DescribedItemPage(self.page_with_details(found, view));
+        let answer = match query {
             query::Body::GetItems(get) => {
-                Ok(Body::Items(Items { items: self.page(Found::of_ids(&get.ids)?).items }))
+                Found::of_ids(&get.ids).map(|found| Body::Items(Items { items: self.page(found).items }))
             }
             query::Body::Search(search) => self.search_keywords(&search).map(page),
             query::Body::TextSearch(search) => self.search_text(search).map(page),
@@ -223,41 +208,30 @@ impl ProductDb {
             query::Body::GetSellerRating(get) => Ok(self.seller_rating(get.seller_id)),
             query::Body::GetTotals(_) => Ok(Body::Totals(self.books().to_proto())),
             query::Body::ListSold(list) => self.list_sold(self.system.uptime(local_now), list.limit),
-        }
-    }
-
-    /// These need no cluster version: before version 8 there are no details to show.
-    fn answer_extension(
-        &self,
-        query: extension::query::Body,
-    ) -> Result<Result<extension::response::Body, Refusal>, Malformed> {
-        use extension::{query::Body as Query, response::Body};
-        let page = |found, view| Body::ItemPage(self.page_with_details(found, view));
-        Ok(match query {
-            Query::GetItems(get) => {
+            query::Body::GetDescribedItems(get) => {
                 // The descriptions of a whole cart might not fit into a response.
                 let view = if get.ids.len() == 1 { View::Full } else { View::Summary };
-                Found::of_ids(&get.ids).map(|found| page(found, view))
+                Found::of_ids(&get.ids).map(|found| described(found, view))
             }
-            Query::Search(search) => self.search_sorted(search).map(|found| page(found, View::Summary)),
-            Query::ListItemsOfSeller(list) => self.described_items_of_seller(&list).map(Body::ItemPage),
-            Query::ListCategories(list) => {
+            query::Body::SortedSearch(search) => {
+                self.search_sorted(search).map(|found| described(found, View::Summary))
+            }
+            query::Body::ListDescribedItems(list) => {
+                self.described_items_of_seller(&list).map(Body::DescribedItemPage)
+            }
+            query::Body::ListCategories(list) => {
                 self.category_names.page(list.limit, list.after).map(Body::CategoryPage)
             }
-            _ => return Err(request::unknown_query()),
-        })
+            _ => return Err(request::no_body("query")),
+        };
+        Ok(answer.map_or_else(refused, encode))
     }
 }
 
 fn encode(body: Body) -> Bytes {
-    Response { body: Some(body) }.encode_to_vec().into()
+    Response::from(body).encode_to_vec().into()
 }
 
-fn encode_extension(body: extension::response::Body) -> Bytes {
-    message!(extension::Response { body: Some(body) }).encode_to_vec().into()
-}
-
-/// The same bytes in a response of either kind.
 fn refused(refusal: Refusal) -> Bytes {
     encode(Body::Refusal(refusal))
 }

@@ -1,18 +1,18 @@
 //! Decodes commands and queries and checks their structure. Field values are validated on execution.
 
-use agora_machine::Malformed;
+use agora_machine::internal::{EDITS, ORDERS};
+use agora_machine::{FIRST_CLUSTER_VERSION, Malformed};
 use agora_proto::common::{Idempotency, ItemId, Role};
+use agora_proto::internal::CallMessage;
 use agora_proto::limits::COMMAND_BYTES;
-use agora_proto::product::{
-    ChangePrice, Command, EditItem, GiveFeedback, Query, RegisterItem, ReserveLine, UpdateUnits, command,
-    query,
+use agora_proto::v1::product::{
+    ChangePrice, Command, EditDescribedItem, EditItem, GiveFeedback, Query, RegisterDescribedItem,
+    RegisterItem, ReserveLine, UpdateUnits, command, query,
 };
-use agora_proto::product_extension as extension;
 use prost::Message;
 
 use crate::rows::item::ItemKey;
-use crate::rows::reservation::PurchaseId;
-use crate::rows::returned::{LineKey, Return};
+use crate::rows::reservation::{LineKey, PurchaseId, Return};
 
 /// Identifies a command for deduplication.
 pub struct Identity {
@@ -32,8 +32,8 @@ pub enum Request {
     Release(PurchaseId),
     ForgetSold(Vec<PurchaseId>),
     Edit { item: ItemKey, edit: Box<EditItem> },
-    RegisterWithDetails(Box<extension::RegisterItem>),
-    EditWithDetails { item: ItemKey, edit: Box<EditItem>, changes: Box<extension::EditItem> },
+    RegisterWithDetails(Box<RegisterDescribedItem>),
+    EditWithDetails { item: ItemKey, edit: Box<EditItem>, changes: Box<EditDescribedItem> },
     Withdraw { seller: u64 },
     Return { line: LineKey, returned: Return },
     ClaimKey,
@@ -43,10 +43,7 @@ pub enum Request {
 pub fn command(bytes: &[u8]) -> Result<(Option<Identity>, Request), Malformed> {
     let command: Command = decode(bytes)?;
     let identity = command.idempotency.as_ref().map(identity).transpose()?;
-    let request = match command.body {
-        Some(body) => request(body)?,
-        None => extension_request(decode(bytes)?)?,
-    };
+    let request = request(command.body.ok_or_else(|| no_body("command"))?)?;
     if identity.is_none() && !request.is_idempotent() {
         return Err(Malformed("a client's command without its idempotency key".into()));
     }
@@ -85,15 +82,8 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
         command::Body::WithdrawItems(withdraw) => Request::Withdraw { seller: withdraw.seller_id },
         command::Body::ClaimKey(_) => Request::ClaimKey,
         command::Body::Sweep(_) => Request::Sweep,
-    })
-}
-
-fn extension_request(command: extension::Command) -> Result<Request, Malformed> {
-    Ok(match command.body {
-        Some(extension::command::Body::RegisterItem(register)) => {
-            Request::RegisterWithDetails(register.into())
-        }
-        Some(extension::command::Body::EditItem(mut changes)) => {
+        command::Body::RegisterDescribedItem(register) => Request::RegisterWithDetails(register.into()),
+        command::Body::EditDescribedItem(mut changes) => {
             let edit = changes.item.take().unwrap_or_default();
             Request::EditWithDetails {
                 item: some_item(edit.item)?,
@@ -101,15 +91,35 @@ fn extension_request(command: extension::Command) -> Result<Request, Malformed> 
                 changes: changes.into(),
             }
         }
-        Some(extension::command::Body::ReturnLine(line)) => Request::Return {
+        command::Body::ReturnLine(line) => Request::Return {
             line: (purchase_id(&line.purchase_id)?, some_item(line.item)?),
             returned: Return { seller: line.seller_id, restocked: line.restocked },
         },
-        _ => return Err(Malformed("no command that is known".into())),
+        _ => return Err(no_body("command")),
     })
 }
 
 impl Request {
+    /// The cluster version that it needs.
+    pub fn version(&self) -> u32 {
+        use Request::*;
+        match self {
+            Register(_)
+            | ChangePrice { .. }
+            | UpdateUnits { .. }
+            | Remove { .. }
+            | Feedback { .. }
+            | Reserve { .. }
+            | Commit { .. }
+            | Release(_)
+            | ForgetSold(_)
+            | ClaimKey
+            | Sweep => FIRST_CLUSTER_VERSION,
+            Edit { .. } | Withdraw { .. } => EDITS,
+            Return { .. } | RegisterWithDetails(_) | EditWithDetails { .. } => ORDERS,
+        }
+    }
+
     /// Whether it is a saga step or their garbage collection. These read history, and run on nearly full disks.
     pub fn settles_purchases(&self) -> bool {
         matches!(
@@ -147,17 +157,8 @@ impl Request {
     }
 }
 
-/// A well-formed query.
-pub enum Read {
-    Released(query::Body),
-    Extension(extension::query::Body),
-}
-
-pub fn query(bytes: &[u8]) -> Result<Read, Malformed> {
-    match decode::<Query>(bytes)?.body {
-        Some(body) => Ok(Read::Released(body)),
-        None => decode::<extension::Query>(bytes)?.body.map(Read::Extension).ok_or_else(unknown_query),
-    }
+pub fn query(bytes: &[u8]) -> Result<query::Body, Malformed> {
+    decode::<Query>(bytes)?.body.ok_or_else(|| no_body("query"))
 }
 
 /// Whether a query is a `ListSold`. Skips any other body, which would otherwise be decoded twice.
@@ -170,16 +171,15 @@ pub fn lists_sold(bytes: &[u8]) -> bool {
     Query::decode(bytes).is_ok_and(|query| query.list_sold.is_some())
 }
 
-/// Frontends recognize an older node by this text.
-pub fn unknown_query() -> Malformed {
-    Malformed("no query that is known".into())
+pub fn no_body(kind: &str) -> Malformed {
+    Malformed(format!("no {kind} that is known"))
 }
 
-fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {
+fn decode<M: CallMessage>(bytes: &[u8]) -> Result<M, Malformed> {
     if bytes.len() > COMMAND_BYTES {
         return Err(Malformed(format!("at most {COMMAND_BYTES} bytes, not {}", bytes.len())));
     }
-    M::decode(bytes).map_err(|error| Malformed(error.to_string()))
+    M::decode_call(bytes).map_err(|error| Malformed(error.to_string()))
 }
 
 fn identity(idempotency: &Idempotency) -> Result<Identity, Malformed> {
@@ -203,13 +203,13 @@ fn purchase_id(bytes: &[u8]) -> Result<PurchaseId, Malformed> {
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::product::{GetItems, ListSold};
+    use agora_proto::v1::product::{GetItems, ListSold};
 
     use super::*;
 
     #[test]
     fn only_a_list_of_sales_reads_history() {
         let bodies = [query::Body::ListSold(ListSold::default()), query::Body::GetItems(GetItems::default())];
-        assert_eq!(bodies.map(|body| lists_sold(&Query { body: Some(body) }.encode_to_vec())), [true, false]);
+        assert_eq!(bodies.map(|body| lists_sold(&Query::from(body).encode_to_vec())), [true, false]);
     }
 }

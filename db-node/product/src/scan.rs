@@ -2,7 +2,7 @@
 
 use agora_machine::Order;
 use agora_proto::common::ItemId;
-use agora_proto::{product as proto, product_extension as extension};
+use agora_proto::v1::product as proto;
 
 use crate::rows::details::View;
 use crate::rows::reservation::PurchaseId;
@@ -15,7 +15,7 @@ impl ProductDb {
     }
 
     /// The same items, with their details and category names.
-    pub fn scan_item_details(&self) -> impl Iterator<Item = extension::Item> + '_ {
+    pub fn scan_item_details(&self) -> impl Iterator<Item = proto::DescribedItem> + '_ {
         let offered = self.items.iter().filter(|(_, item)| item.is_offered());
         offered.map(|(key, item)| self.with_details(key, item, View::Full))
     }
@@ -31,12 +31,12 @@ impl ProductDb {
     }
 
     /// All cancelled and refunded lines, by purchase id and item.
-    pub fn scan_returns(&self) -> impl Iterator<Item = extension::ReturnLine> + '_ {
+    pub fn scan_returns(&self) -> impl Iterator<Item = proto::ReturnLine> + '_ {
         self.returns.range(.., Order::Ascending).map(|(line, returned)| returned.to_proto(line))
     }
 
     /// The return of this line, if it was cancelled or refunded.
-    pub fn find_return(&self, purchase_id: [u8; 16], item: ItemId) -> Option<extension::ReturnLine> {
+    pub fn find_return(&self, purchase_id: [u8; 16], item: ItemId) -> Option<proto::ReturnLine> {
         let line = (PurchaseId(purchase_id), item.into());
         Some(self.returns.get(&line)?.to_proto(line))
     }

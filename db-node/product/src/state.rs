@@ -16,7 +16,7 @@ use crate::reservations::Reservations;
 use crate::rows::books::Books;
 use crate::rows::item::{Item, ItemKey};
 use crate::rows::rating::{Rating, Vote};
-use crate::rows::returned::{LineKey, Return};
+use crate::rows::reservation::{LineKey, Return};
 use crate::search::SearchIndex;
 
 /// Table ids, which are part of the disk format.

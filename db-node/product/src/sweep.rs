@@ -5,7 +5,7 @@
 
 use agora_machine::Timestamp;
 use agora_proto::limits::ANSWER_KEPT;
-use agora_proto::product::{Command, Sweep, command};
+use agora_proto::v1::product::{Command, Sweep, command};
 use bytes::Bytes;
 use prost::Message;
 
@@ -29,7 +29,7 @@ impl ProductDb {
             || !self.removed.is_empty()
             || self.answers.any_older(now, ANSWER_KEPT_MS)
             || self.system.is_sweep_due(now);
-        let sweep = Command { idempotency: None, body: Some(command::Body::Sweep(Sweep {})) };
+        let sweep = Command::from(command::Body::Sweep(Sweep {}));
         due.then(|| sweep.encode_to_vec().into())
     }
 }

@@ -6,8 +6,8 @@ use agora_proto::limits::{
     ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_MAX, PRICE_MAX_CENTS, SKU_CHARS, TAG_CHARS, TAGS,
     TITLE_CHARS, UNITS_MAX,
 };
-use agora_proto::product as proto;
 use agora_proto::text::{is_blank, is_image_url};
+use agora_proto::v1::product as proto;
 
 use crate::rows::details::Details;
 use crate::rows::item::Condition;

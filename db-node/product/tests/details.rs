@@ -1,16 +1,16 @@
 //! Item details and category names.
 
-use agora_machine::StateMachine;
+use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::limits::*;
 use agora_proto::product_extension::response::Body;
 use agora_proto::product_extension::*;
-use agora_proto::{message, product};
+use agora_proto::{message, product, v1};
 use prost::Message;
 
 use crate::common::extension::register;
-use crate::common::{Shop, id, invalid, plain, shoe};
+use crate::common::{Shop, id, invalid, keyed, plain, shoe};
 
 fn details(sku: &str, title: &str) -> Details {
     message!(Details { sku: sku.into(), title: title.into() })
@@ -153,4 +153,38 @@ fn details_without_their_item_are_corrupt() {
     shop.offer(register(shoe(), details("A1", ""), "")).unwrap();
     let orphan = shop.db.records().find(|record| record.key[0] == 10).unwrap();
     assert_eq!(ProductDb::load([orphan.clone()].into_iter()).unwrap_err().key, orphan.key);
+}
+
+/// The deduplication table stores these bytes, so they are part of the state's checksum.
+#[test]
+fn a_change_of_price_returns_the_item_and_then_its_description() {
+    let mut shop = Shop::at_version(8);
+    let id = shop.offer(by_name("Shoes")).unwrap();
+    let change = product::ChangePrice { seller_id: 1, item: Some(id), price_cents: 5 };
+    let response =
+        shop.db.apply(Timestamp(shop.now), &keyed(99, product::command::Body::ChangePrice(change)));
+    let (item, mut expected) = (shop.item(id).unwrap(), Vec::new());
+    let described = message!(Item { item: Some(item.clone()), category_name: "Shoes".into() });
+    product::response::Body::Item(item.clone()).encode(&mut expected);
+    Body::Item(described.clone()).encode(&mut expected);
+    assert_eq!(response, expected);
+    let both = v1::product::Response::decode(response).unwrap();
+    assert_eq!(
+        (both.body, both.described_item),
+        (Some(v1::product::response::Body::Item(item)), Some(described))
+    );
+}
+
+#[test]
+fn of_two_calls_in_one_command_the_one_that_every_replica_knows_is_applied() {
+    let (plain, mut described) = (keyed(1, product::command::Body::RegisterItem(shoe())), Vec::new());
+    command::Body::RegisterItem(by_name("Shoes")).encode(&mut described);
+    let state_after = |command: &[u8]| {
+        let mut shop = Shop::at_version(8);
+        shop.apply(command);
+        Vec::from_iter(shop.db.records())
+    };
+    for both in [[&plain[..], &described], [&described, &plain]] {
+        assert_eq!(state_after(&both.concat()), state_after(&plain));
+    }
 }

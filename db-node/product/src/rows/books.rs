@@ -1,6 +1,6 @@
 //! Running totals over all units, which let an audit verify that none was lost or sold twice.
 
-use agora_proto::product as proto;
+use agora_proto::v1::product as proto;
 use serde::{Deserialize, Serialize};
 
 /// A transfer of an item's units between states.

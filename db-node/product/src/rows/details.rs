@@ -1,6 +1,7 @@
-//! The optional fields of an item.
+//! The optional fields of an item, and the name of its category.
 
-use agora_proto::{message, product_extension as extension};
+use agora_proto::message;
+use agora_proto::v1::product as proto;
 use serde::{Deserialize, Serialize};
 
 /// Memory of a row and of a tag besides their text.
@@ -48,8 +49,8 @@ impl Details {
         [&self.sku, &self.title, &self.description, &self.image_url]
     }
 
-    pub fn to_proto(&self, view: View) -> extension::Details {
-        message!(extension::Details {
+    pub fn to_proto(&self, view: View) -> proto::Details {
+        message!(proto::Details {
             sku: self.sku.clone(),
             title: self.title.clone(),
             description: if view == View::Full { self.description.clone() } else { String::new() },
@@ -59,9 +60,17 @@ impl Details {
     }
 }
 
-impl From<extension::Details> for Details {
-    fn from(details: extension::Details) -> Self {
-        let extension::Details { sku, title, description, tags, image_url, .. } = details;
+impl From<proto::Details> for Details {
+    fn from(details: proto::Details) -> Self {
+        let proto::Details { sku, title, description, tags, image_url, .. } = details;
         Details { sku, title, description, tags, image_url }
     }
+}
+
+/// The row of a named category.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CategoryName {
+    pub name: String,
+    /// The only seller who may rename it.
+    pub named_by: u64,
 }

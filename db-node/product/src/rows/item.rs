@@ -2,7 +2,7 @@
 
 use agora_machine::{Amendable, Serial};
 use agora_proto::common::ItemId;
-use agora_proto::product as proto;
+use agora_proto::v1::product as proto;
 use serde::{Deserialize, Serialize};
 use smallstr::SmallString;
 

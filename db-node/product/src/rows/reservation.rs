@@ -1,7 +1,8 @@
-//! The reservation row.
+//! The rows of a purchase: its reservation, and its returned lines.
 
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, PRICE_MAX_CENTS, RESERVATION_KEPT};
-use agora_proto::product as proto;
+use agora_proto::message;
+use agora_proto::v1::product as proto;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -83,5 +84,27 @@ impl Reservation {
             expires_ms: self.expires_ms,
             authorization_id: self.authorization_id.to_string(),
         }
+    }
+}
+
+/// A line of a purchase.
+pub type LineKey = (PurchaseId, ItemKey);
+
+/// The row of a cancelled or refunded line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Return {
+    pub seller: u64,
+    /// The units that no longer count as sold.
+    pub restocked: u32,
+}
+
+impl Return {
+    pub fn to_proto(self, (purchase, item): LineKey) -> proto::ReturnLine {
+        message!(proto::ReturnLine {
+            purchase_id: Bytes::copy_from_slice(&purchase.0),
+            item: Some(item.into()),
+            seller_id: self.seller,
+            restocked: self.restocked,
+        })
     }
 }

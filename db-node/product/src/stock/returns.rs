@@ -5,10 +5,10 @@
 
 use agora_proto::common::Refusal;
 use agora_proto::limits::{CART_LINE_UNITS, UNITS_MAX};
-use agora_proto::product::{Done, response::Body};
+use agora_proto::v1::product::{Done, response::Body};
 
 use crate::rows::books::Movement;
-use crate::rows::returned::{LineKey, Return};
+use crate::rows::reservation::{LineKey, Return};
 use crate::state::ProductDb;
 
 impl ProductDb {

@@ -7,7 +7,7 @@
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::limits::PURCHASES_AT_ONCE;
-use agora_proto::product::{Done, Sold, response::Body};
+use agora_proto::v1::product::{Done, Sold, response::Body};
 use bytes::Bytes;
 
 use crate::rows::reservation::{PurchaseId, Status};

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use agora_machine::{DenseMap, prefetch};
 use foldhash::fast::RandomState;
 
-use super::words::{Word, each_term};
+use super::terms::each_term;
+use super::words::Word;
 use crate::details::DetailsTable;
 use crate::rows::details::Details;
 use crate::rows::item::{Item, ItemKey};

@@ -7,7 +7,8 @@ use std::sync::OnceLock;
 use agora_machine::DenseMap;
 
 use super::bulk::invert;
-use super::words::{Field, Word, each_term};
+use super::terms::{Field, each_term};
+use super::words::Word;
 use crate::details::DetailsTable;
 use crate::rows::details::Details;
 use crate::rows::item::{Item, ItemKey};
@@ -88,7 +89,7 @@ impl Lists {
 mod tests {
     use agora_machine::{StateMachine, Timestamp};
     use agora_proto::common::Idempotency;
-    use agora_proto::product::{Command, Condition, RegisterItem, command};
+    use agora_proto::v1::product::{Command, Condition, RegisterItem, command};
     use prost::Message;
 
     use super::*;
@@ -108,7 +109,8 @@ mod tests {
                 quantity: 1,
             };
             let idempotency = Some(Idempotency::new("test", &n.to_be_bytes(), &[]));
-            let register = Command { idempotency, body: Some(command::Body::RegisterItem(item)) };
+            let register =
+                agora_proto::message!(Command { idempotency, body: Some(command::Body::RegisterItem(item)) });
             db.apply(Timestamp(1), &register.encode_to_vec());
         }
         let flat = |lists: &Lists| {

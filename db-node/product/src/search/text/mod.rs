@@ -7,7 +7,7 @@ mod by_price;
 mod index;
 mod page;
 mod plan;
-mod variants;
+mod terms;
 mod words;
 
 use std::ops::{ControlFlow, RangeInclusive};

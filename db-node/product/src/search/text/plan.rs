@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use super::index::Lists;
-use super::variants::{are_digits_adjacent, each_bigram, each_elided, each_joined};
-use super::words::{Field, Word, each_term, each_word, forms};
+use super::terms::{Field, are_digits_adjacent, each_bigram, each_elided, each_joined, each_term};
+use super::words::{Word, each_word, forms};
 use crate::rows::details::Details;
 use crate::rows::item::Item;
 use crate::search::offsets::Offsets;

@@ -6,10 +6,6 @@ use smallstr::SmallString;
 use unicode_normalization::UnicodeNormalization;
 use unicode_segmentation::UnicodeSegmentation;
 
-use super::variants::each_variant;
-use crate::rows::details::Details;
-use crate::rows::item::Item;
-
 /// A folded word.
 pub type Word = SmallString<[u8; 16]>;
 
@@ -28,36 +24,6 @@ const PLURALS: [(&str, &str); 10] = [
     ("f", "ves"),
     ("fe", "ves"),
 ];
-
-#[derive(Clone, Copy)]
-pub enum Field {
-    /// The name and the title.
-    Name,
-    /// The keywords, the tags and the SKU.
-    Keywords,
-}
-
-/// Visits the words of an item, and returns how many its title has, or else its name.
-pub fn each_term(item: &Item, details: Option<&Details>, mut visit: impl FnMut(Field, &str)) -> usize {
-    let mut analyze = |field, text: &str| {
-        let mut length = 0;
-        each_word(text, |word| {
-            length += 1;
-            visit(field, word);
-        });
-        each_variant(text, |word| visit(field, word));
-        length
-    };
-    let mut length = analyze(Field::Name, &item.name);
-    item.keywords.iter().for_each(|keyword| _ = analyze(Field::Keywords, keyword));
-    if let Some(Details { sku, title, tags, .. }) = details {
-        tags.iter().chain([sku]).for_each(|text| _ = analyze(Field::Keywords, text));
-        if !title.is_empty() {
-            length = analyze(Field::Name, title);
-        }
-    }
-    length
-}
 
 /// Visits the words of a text, without case, diacritics and apostrophes.
 pub fn each_word(text: &str, mut visit: impl FnMut(&str)) {

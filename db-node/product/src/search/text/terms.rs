@@ -1,8 +1,10 @@
-//! Other spellings of a text's words, by which people search for them.
+//! The terms under which an item is indexed: its words, and the other spellings by which people search for them.
 
 use unicode_segmentation::UnicodeSegmentation;
 
 use super::words::{APOSTROPHES, each_part, each_word};
+use crate::rows::details::Details;
+use crate::rows::item::Item;
 
 const HYPHENS: [char; 7] = ['-', '‐', '‑', '‒', '–', '−', '－'];
 /// Other marks that join the parts of a model number or a name.
@@ -10,8 +12,38 @@ const CONNECTORS: [char; 6] = ['_', '.', '/', '·', '・', '･'];
 /// An indexed suffix is cut to this many decomposed characters, which keeps a long word's cost linear.
 const SUFFIX_CHARS: usize = 24;
 
+#[derive(Clone, Copy)]
+pub enum Field {
+    /// The name and the title.
+    Name,
+    /// The keywords, the tags and the SKU.
+    Keywords,
+}
+
+/// Visits the words of an item, and returns how many its title has, or else its name.
+pub fn each_term(item: &Item, details: Option<&Details>, mut visit: impl FnMut(Field, &str)) -> usize {
+    let mut analyze = |field, text: &str| {
+        let mut length = 0;
+        each_word(text, |word| {
+            length += 1;
+            visit(field, word);
+        });
+        each_variant(text, |word| visit(field, word));
+        length
+    };
+    let mut length = analyze(Field::Name, &item.name);
+    item.keywords.iter().for_each(|keyword| _ = analyze(Field::Keywords, keyword));
+    if let Some(Details { sku, title, tags, .. }) = details {
+        tags.iter().chain([sku]).for_each(|text| _ = analyze(Field::Keywords, text));
+        if !title.is_empty() {
+            length = analyze(Field::Name, title);
+        }
+    }
+    length
+}
+
 /// Visits what the index holds for a text besides its words.
-pub fn each_variant(text: &str, mut visit: impl FnMut(&str)) {
+fn each_variant(text: &str, mut visit: impl FnMut(&str)) {
     if text.bytes().any(|byte| !byte.is_ascii_alphanumeric() && byte != b' ') {
         for compound in text.split_whitespace() {
             each_joined(compound, &mut visit);
