@@ -34,38 +34,6 @@ impl Alias {
         Alias::ALL.into_iter().find(|alias| alias.as_str() == name)
     }
 
-    /// The name of the process that holds this role.
-    pub fn resolve(self, status: &ClusterStatus) -> Result<String, ClusterError> {
-        let unresolved = |why: &str| ClusterError::Unresolved { alias: self.as_str(), why: why.to_owned() };
-        let leader =
-            || status.product_leader().ok_or_else(|| unresolved("no live product node knows a live leader"));
-        let name = match self {
-            Alias::ProductLeader => leader()?,
-            Alias::ProductFollower => {
-                let leader = leader()?;
-                let followers = status.live(Role::Product).filter(|node| node.name != leader && node.ready);
-                // Prefer a local one, which this launcher can signal.
-                let follower = followers.min_by_key(|node| node.condition == Condition::Elsewhere);
-                follower
-                    .map(|node| node.name.as_str())
-                    .ok_or_else(|| unresolved("the leader has no live follower"))?
-            }
-            Alias::CustomerSequencer => status
-                .customer_sequencer()
-                .ok_or_else(|| unresolved("no live customer node knows a live sequencer"))?,
-        };
-        Ok(name.to_owned())
-    }
-
-    /// Whether a vacant role can still be filled: a majority is running, and for a follower at least two nodes.
-    pub fn can_be_filled(self, status: &ClusterStatus) -> bool {
-        let nodes = || status.of_role(self.role());
-        let is_stopped =
-            |node: &&ProcessStatus| matches!(node.condition, Condition::Dead | Condition::Paused);
-        let running = nodes().filter(|node| !is_stopped(node)).count();
-        running > nodes().count() / 2 && (self != Alias::ProductFollower || running > 1)
-    }
-
     fn role(self) -> Role {
         match self {
             Alias::ProductLeader | Alias::ProductFollower => Role::Product,
@@ -75,6 +43,38 @@ impl Alias {
 }
 
 impl ClusterStatus {
+    /// The name of the process that holds this role.
+    pub fn resolve(&self, alias: Alias) -> Result<String, ClusterError> {
+        let unresolved = |why: &str| ClusterError::Unresolved { alias: alias.as_str(), why: why.to_owned() };
+        let leader =
+            || self.product_leader().ok_or_else(|| unresolved("no live product node knows a live leader"));
+        let name = match alias {
+            Alias::ProductLeader => leader()?,
+            Alias::ProductFollower => {
+                let leader = leader()?;
+                let followers = self.live(Role::Product).filter(|node| node.name != leader && node.ready);
+                // Prefer a local one, which this launcher can signal.
+                let follower = followers.min_by_key(|node| node.condition == Condition::Elsewhere);
+                follower
+                    .map(|node| node.name.as_str())
+                    .ok_or_else(|| unresolved("the leader has no live follower"))?
+            }
+            Alias::CustomerSequencer => self
+                .customer_sequencer()
+                .ok_or_else(|| unresolved("no live customer node knows a live sequencer"))?,
+        };
+        Ok(name.to_owned())
+    }
+
+    /// Whether a vacant role can still be filled: a majority is running, and for a follower at least two nodes.
+    pub fn can_fill(&self, alias: Alias) -> bool {
+        let nodes = || self.of_role(alias.role());
+        let is_stopped =
+            |node: &&ProcessStatus| matches!(node.condition, Condition::Dead | Condition::Paused);
+        let running = nodes().filter(|node| !is_stopped(node)).count();
+        running > nodes().count() / 2 && (alias != Alias::ProductFollower || running > 1)
+    }
+
     /// The product leader according to the live nodes, if it is alive itself.
     pub fn product_leader(&self) -> Option<&str> {
         self.named_by_latest(Role::Product, |node| node.leader.as_deref())
@@ -129,8 +129,8 @@ mod tests {
             node("product-3", Role::Product, 5, None),
         ];
         let status = status(nodes);
-        assert_eq!(Alias::ProductLeader.resolve(&status).unwrap(), "product-2");
-        assert_eq!(Alias::ProductFollower.resolve(&status).unwrap(), "product-1");
+        assert_eq!(status.resolve(Alias::ProductLeader).unwrap(), "product-2");
+        assert_eq!(status.resolve(Alias::ProductFollower).unwrap(), "product-1");
     }
 
     #[test]
@@ -140,23 +140,23 @@ mod tests {
             node("product-2", Role::Product, 3, Some("product-1")),
         ];
         nodes[0].set_condition(Condition::Dead);
-        let error = Alias::ProductLeader.resolve(&status(nodes)).unwrap_err().to_string();
+        let error = status(nodes).resolve(Alias::ProductLeader).unwrap_err().to_string();
         assert!(error.contains("no process is currently \"product-leader\""), "{error}");
     }
 
     #[test]
-    fn a_role_can_be_filled_only_while_a_majority_runs() {
+    fn a_role_can_fill_only_while_a_majority_runs() {
         let mut status =
             status((1..=3).map(|n| node(&format!("product-{n}"), Role::Product, 3, None)).collect());
         status.processes[0].set_condition(Condition::Dead);
-        assert!(Alias::ProductLeader.can_be_filled(&status));
-        assert!(Alias::ProductFollower.can_be_filled(&status));
-        assert!(!Alias::CustomerSequencer.can_be_filled(&status));
+        assert!(status.can_fill(Alias::ProductLeader));
+        assert!(status.can_fill(Alias::ProductFollower));
+        assert!(!status.can_fill(Alias::CustomerSequencer));
         status.processes[1].set_condition(Condition::Paused);
-        assert!(!Alias::ProductLeader.can_be_filled(&status));
+        assert!(!status.can_fill(Alias::ProductLeader));
         status.processes.drain(..2);
-        assert!(Alias::ProductLeader.can_be_filled(&status));
-        assert!(!Alias::ProductFollower.can_be_filled(&status), "the leader has no live follower");
+        assert!(status.can_fill(Alias::ProductLeader));
+        assert!(!status.can_fill(Alias::ProductFollower), "the leader has no live follower");
     }
 
     #[test]
@@ -166,8 +166,8 @@ mod tests {
         nodes[0].set_condition(Condition::Elsewhere);
         nodes[1].set_condition(Condition::Elsewhere);
         let status = status(nodes);
-        assert_eq!(Alias::ProductLeader.resolve(&status).unwrap(), "product-1");
-        assert_eq!(Alias::ProductFollower.resolve(&status).unwrap(), "product-3");
+        assert_eq!(status.resolve(Alias::ProductLeader).unwrap(), "product-1");
+        assert_eq!(status.resolve(Alias::ProductFollower).unwrap(), "product-3");
     }
 
     #[test]
@@ -176,7 +176,7 @@ mod tests {
             node("customer-1", Role::Customer, 2, Some("customer-3")),
             node("customer-3", Role::Customer, 1, Some("customer-1")),
         ];
-        assert_eq!(Alias::CustomerSequencer.resolve(&status(nodes)).unwrap(), "customer-3");
+        assert_eq!(status(nodes).resolve(Alias::CustomerSequencer).unwrap(), "customer-3");
     }
 
     #[test]

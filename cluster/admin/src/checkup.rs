@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_net::{Usage, Validity};
-use agora_process::{ClusterFile, Role, Tls};
+use agora_process::internal::ClusterConfig;
+use agora_process::{Role, Tls};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
 use futures::future::{join, join_all};
 
-use crate::certificates;
 use crate::prober::{Checksums, Prober};
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
+use crate::tls;
 
 /// Followers learn of a commit and publish their position within this time.
 const SETTLE: Duration = Duration::from_millis(200);
@@ -39,22 +40,23 @@ struct Checked {
 
 impl Checkup {
     /// Also corrects `status`: a process that fails a write or presents an invalid certificate is not ready.
-    pub async fn run(file: &ClusterFile, status: &mut ClusterStatus) -> Checkup {
+    #[doc(hidden)]
+    pub async fn full(config: &ClusterConfig, status: &mut ClusterStatus) -> Checkup {
         let mut admin = Checked::default();
-        match certificates::on_disk(file, Tls::ADMIN).pop() {
+        match tls::on_disk(config, Tls::ADMIN).pop() {
             Some(Validity::Invalid(why)) => admin.error = Some(why),
             Some(Validity::Expiring(when)) => admin.warnings.push(when),
             _ => {}
         }
         let mut processes = BTreeMap::new();
         // If it fails, `admin.error` says why.
-        if let Ok(prober) = Prober::of(file) {
+        if let Ok(prober) = Prober::for_cluster(config) {
             let is_node = |process: &ProcessStatus| process.syncs.is_some() && admin.error.is_none();
             let all = join_all(status.processes.iter().map(async |process| {
                 let mut checked = Checked::default();
                 if may_answer(process) {
                     let ((), fails_tls) =
-                        join(checked.check_certificate(&prober, file, process), prober.fails_tls(process))
+                        join(checked.check_certificate(&prober, config, process), prober.fails_tls(process))
                             .await;
                     checked.fails_tls |= fails_tls;
                 }
@@ -62,7 +64,7 @@ impl Checkup {
                     checked.check_node(&prober, process).await;
                 }
                 if process.role == Role::Financial && checked.write.is_some() && checked.fault.is_none() {
-                    checked.check_ledger(&prober, file, process).await;
+                    checked.check_ledger(&prober, config, process).await;
                 }
                 checked
             }))
@@ -87,8 +89,9 @@ impl Checkup {
     }
 
     /// Checks only which processes gave no status because of TLS.
-    pub async fn tls_only(file: &ClusterFile, status: &ClusterStatus) -> Checkup {
-        let Ok(prober) = Prober::of(file) else { return Checkup::default() };
+    #[doc(hidden)]
+    pub async fn of_tls(config: &ClusterConfig, status: &ClusterStatus) -> Checkup {
+        let Ok(prober) = Prober::for_cluster(config) else { return Checkup::default() };
         let checks = status.processes.iter().map(|process| async {
             let fails_tls = may_answer(process) && prober.fails_tls(process).await;
             (process.name.clone(), Checked { fails_tls, ..Checked::default() })
@@ -142,7 +145,7 @@ impl Checkup {
 }
 
 impl Checked {
-    async fn check_certificate(&mut self, prober: &Prober, file: &ClusterFile, process: &ProcessStatus) {
+    async fn check_certificate(&mut self, prober: &Prober, config: &ClusterConfig, process: &ProcessStatus) {
         match prober.certificate(process).await {
             Some(Ok(Validity::Invalid(why))) => {
                 self.fault = Some(why);
@@ -155,13 +158,13 @@ impl Checked {
             }
             _ => {}
         }
-        match public_certificate(prober, file, process).await {
+        match public_certificate(prober, config, process).await {
             Some(Validity::Invalid(why)) => self.error = Some(why),
             Some(Validity::Expiring(when)) => self.warnings.push(when),
             _ => {}
         }
         // Only a local process is known to read the files on this machine.
-        let files = process.pid.map(|_| certificates::on_disk(file, &process.name));
+        let files = process.pid.map(|_| tls::on_disk(config, &process.name));
         for validity in files.into_iter().flatten() {
             if let Validity::Invalid(warning) | Validity::Expiring(warning) = validity
                 && !self.warnings.contains(&warning)
@@ -171,15 +174,15 @@ impl Checked {
         }
     }
 
-    async fn check_ledger(&mut self, prober: &Prober, file: &ClusterFile, member: &ProcessStatus) {
-        if let Some(witness) = prober.witness(file, crate::prober::PROBE_TIMEOUT).await {
-            self.fault = prober.ledger_refuses(&member.host_port(), &witness).await;
+    async fn check_ledger(&mut self, prober: &Prober, config: &ClusterConfig, member: &ProcessStatus) {
+        if let Some(witness) = prober.any_purchase(config, crate::prober::PROBE_TIMEOUT).await {
+            self.fault = prober.ledger_refuses(&member.address, &witness).await;
         }
     }
 
     async fn check_node(&mut self, prober: &Prober, node: &ProcessStatus) {
         if node.ready {
-            match prober.probe_write(node.role, &node.host_port()).await {
+            match prober.probe_write(node.role, &node.address).await {
                 Ok(write) => self.write = write,
                 Err(why) => self.error = Some(format!("can't probe writes: {why}")),
             }
@@ -189,7 +192,7 @@ impl Checked {
             let finding = if write.progressed { &mut self.error } else { &mut self.fault };
             *finding = Some(format!("a test write failed: {}", write.error));
         }
-        self.inspection = prober.inspect(node.role, &node.host_port()).await.unwrap_or_default();
+        self.inspection = prober.inspect(node.role, &node.address).await.unwrap_or_default();
         self.warnings
             .extend(Some(self.inspection.disk_warning.clone()).filter(|warning| !warning.is_empty()));
         if self.inspection.refuses_new_work {
@@ -205,14 +208,14 @@ fn may_answer(process: &ProcessStatus) -> bool {
 /// From a frontend's metrics: a handshake would need the public name, which the cluster file lacks.
 async fn public_certificate(
     prober: &Prober,
-    file: &ClusterFile,
+    config: &ClusterConfig,
     process: &ProcessStatus,
 ) -> Option<Validity> {
     let (files, _) =
-        file.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public)?;
+        config.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public)?;
     // The directory may differ on its machine.
     let label = format!("{}\"}} ", files.cert.file_name()?.to_str()?);
-    let metrics = prober.frontend_metrics(file.metrics_url(&process.name, process.address)).await?;
+    let metrics = prober.frontend_metrics(config.metrics_url(&process.name, &process.address)).await?;
     let expiries =
         metrics.lines().filter(|line| line.starts_with("agora_certificate_expiry_timestamp_seconds"));
     let expiry = expiries.filter_map(|line| line.split_once(&label)?.1.parse().ok()).min()?;
@@ -224,7 +227,7 @@ async fn public_certificate(
 async fn refresh(prober: &Prober, status: &mut ClusterStatus) {
     tokio::time::sleep(SETTLE).await;
     let nodes = status.processes.iter_mut().filter(|node| node.applied.is_some() && node.checksum.is_none());
-    join_all(nodes.map(|node| prober.probe(node, Checksums::Skip))).await;
+    join_all(nodes.map(|node| prober.fill(node, Checksums::Skip))).await;
 }
 
 /// One line for each distinct remark, prefixed with the names that it applies to.

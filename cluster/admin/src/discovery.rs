@@ -1,73 +1,116 @@
-//! Cluster status without a launcher, as under an init system: probes the processes in the cluster file.
+//! Finds a cluster's processes without a launcher: those of the cluster file, and those that the groups report as
+//! moved or added since.
 
 use agora_net::HostPort;
-use agora_process::{ClusterFile, ClusterFileError, Endpoint, Role};
+use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_process::{ClusterFileError, Role};
+use agora_proto::database::{MovedMember, RaftMember};
 use futures::future::join_all;
 
-use crate::membership::known_members;
 use crate::prober::{Checksums, Prober};
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
 
 /// Probes all processes, including nodes that were moved or added since the file was written.
 pub async fn discover(
-    mut file: ClusterFile,
+    mut config: ClusterConfig,
     checksums: Checksums,
 ) -> Result<ClusterStatus, ClusterFileError> {
-    let prober = Prober::of(&file)?;
-    let status = probe_following_moves(&prober, &mut file, checksums).await;
-    let listed = file.processes().count();
+    let prober = Prober::for_cluster(&config)?;
+    let status = probe_following_moves(&prober, &mut config, checksums).await;
+    let listed = config.processes().count();
     for role in Role::GROUPS {
-        let mut unlisted = status.members(role);
-        unlisted.retain(|name| file.find(role, name).is_err());
-        if unlisted.is_empty() {
-            continue;
-        }
-        let members = known_members(&prober, &file, role).await;
-        let added = unlisted.into_iter().filter_map(|name| {
-            let address: HostPort =
-                members.iter().find(|member| member.name == name)?.address.parse().ok()?;
-            Some(Endpoint { name: name.to_owned(), address: address.intern().ok()? })
-        });
-        file.set_endpoints(role, file.endpoints(role).into_iter().chain(added).collect());
+        list_unlisted_voters(&prober, &mut config, &status, role).await;
     }
-    if file.processes().count() == listed {
+    if config.processes().count() == listed {
         return Ok(status);
     }
-    Ok(probe_following_moves(&prober, &mut file, checksums).await)
+    Ok(probe_following_moves(&prober, &mut config, checksums).await)
 }
 
-/// Probes the processes in `file`, and updates it with the moves that they report.
+/// Adds to `config` the voters that `status` names, but has not probed.
+pub(crate) async fn list_unlisted_voters(
+    prober: &Prober,
+    config: &mut ClusterConfig,
+    status: &ClusterStatus,
+    role: Role,
+) {
+    let mut unlisted = status.members(role);
+    unlisted.retain(|name| status.of_role(role).all(|node| node.name != *name));
+    if !unlisted.is_empty() {
+        let mut members = prober.known_members(config, role).await;
+        members.retain(|member| unlisted.contains(member.name.as_str()));
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        list_members(config, role, &members);
+    }
+}
+
+/// Adds the members that `config` lacks, so that they can be probed. It does not record their member ids.
+pub fn list_members(config: &mut ClusterConfig, role: Role, members: &[RaftMember]) {
+    for RaftMember { name, address, .. } in members {
+        let is_new = !name.is_empty() && config.find(role, name).is_err();
+        if is_new && let Ok(address) = address.parse() {
+            config.endpoints_mut(role).push(Endpoint::new(name, address));
+        }
+    }
+}
+
+/// Applies the moves of customer nodes that are newer than `config`. Returns whether there were any.
+pub fn follow_moves(config: &mut ClusterConfig, moved: &[MovedMember]) -> bool {
+    let mut has_changed = false;
+    for MovedMember { name, address, moves } in moved {
+        let is_newer = *moves > config.moves_of(name) && config.find(Role::Customer, name).is_ok();
+        if is_newer && let Ok(address) = address.parse() {
+            *config = config.with_moved_node(name, &address, *moves);
+            has_changed = true;
+        }
+    }
+    has_changed
+}
+
+/// Probes the processes in `config`, and updates it with the moves that they report.
 pub(crate) async fn probe_following_moves(
     prober: &Prober,
-    file: &mut ClusterFile,
+    config: &mut ClusterConfig,
     checksums: Checksums,
 ) -> ClusterStatus {
     loop {
-        let probes = file.processes().map(async |(role, name, address)| {
-            let mut status = ProcessStatus::new(name, role, address);
-            let reply = prober.probe(&mut status, checksums).await;
-            let is_up = reply.is_ok() || prober.is_alive(role, &status.host_port()).await;
-            status.set_condition(if is_up { Condition::Up } else { Condition::Silent });
-            let moved = reply.unwrap_or_else(|why| {
-                status.not_ready_because = Some(why);
-                Vec::new()
-            });
-            (status, moved)
-        });
-        let (processes, moved): (Vec<_>, Vec<_>) = join_all(probes).await.into_iter().unzip();
-        let mut has_changed = false;
-        for node in moved.into_iter().flatten() {
-            let is_known = file.customer.iter().any(|known| known.name == node.name);
-            if is_known
-                && node.moves > file.moves_of(&node.name)
-                && let Ok(address) = node.address.parse().and_then(|at: HostPort| at.intern())
-            {
-                *file = file.with_moved_node(&node.name, address, node.moves);
-                has_changed = true;
-            }
+        let unprobed = |(role, name, at): (_, &str, &HostPort)| ProcessStatus::new(name, role, at.clone());
+        let mut processes: Vec<_> = config.processes().map(unprobed).collect();
+        let probes = join_all(processes.iter_mut().map(|status| probe(prober, status, checksums)));
+        if !follow_moves(config, &probes.await.concat()) {
+            return ClusterStatus { cluster: config.cluster.clone(), data: config.data.clone(), processes };
         }
-        if !has_changed {
-            return ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes };
-        }
+    }
+}
+
+/// Without a launcher, a process is up if it answers. Returns the moves that it reports.
+async fn probe(prober: &Prober, status: &mut ProcessStatus, checksums: Checksums) -> Vec<MovedMember> {
+    let reply = prober.fill(status, checksums).await;
+    let is_up = reply.is_ok() || prober.is_alive(status.role, &status.address).await;
+    status.set_condition(if is_up { Condition::Up } else { Condition::Silent });
+    reply.unwrap_or_else(|why| {
+        status.not_ready_because = Some(why);
+        Vec::new()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_newer_moves_and_new_members_are_followed() {
+        let mut config = crate::ports::standard(20_000, "data".into()).unwrap();
+        let moved =
+            |name: &str, at: &str, moves| MovedMember { name: name.into(), address: at.into(), moves };
+        let moves =
+            [moved("customer-1", "new:1", 2), moved("customer-1", "old:1", 1), moved("other", "new:2", 1)];
+        assert!(follow_moves(&mut config, &moves));
+        assert!(!follow_moves(&mut config, &moves));
+        let member =
+            |name: &str| RaftMember { name: name.into(), address: "added:1".into(), ..RaftMember::default() };
+        list_members(&mut config, Role::Customer, &["customer-1", "", "spare", "spare"].map(member));
+        assert_eq!(config.customer[0].address.to_string(), "new:1");
+        assert_eq!(config.customer[5..], [Endpoint::new("spare", "added:1".parse().unwrap())]);
     }
 }

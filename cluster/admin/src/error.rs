@@ -131,13 +131,13 @@ pub enum ClusterError {
         path: PathBuf,
     },
     /// Peers could not connect to this address.
-    #[error("{at} is not an address that peers can connect to: give a specific host and port", at = HostPort::from(*address))]
+    #[error("{at} is not an address that peers can connect to: give a specific host and port", at = shown(*address))]
     NoAddress {
         /// The address.
         address: SocketAddr,
     },
     /// The node already has the requested address.
-    #[error("{name} is already at {at}; omit --address to replace it in place", at = HostPort::from(*address))]
+    #[error("{name} is already at {at}; omit --address to replace it in place", at = shown(*address))]
     AlreadyThere {
         /// The node.
         name: String,
@@ -148,7 +148,7 @@ pub enum ClusterError {
     #[error(
         "{at} is the address of {other}. If that node replaces {name}, finish with `agora \
          remove-node {name}`; otherwise choose another address",
-        at = HostPort::from(*address)
+        at = shown(*address)
     )]
     AddressOfPeer {
         /// The node to move.
@@ -159,7 +159,7 @@ pub enum ClusterError {
         other: String,
     },
     /// The address is that of another process.
-    #[error("{at} is the address of {other}; choose another one for {name}", at = HostPort::from(*address))]
+    #[error("{at} is the address of {other}; choose another one for {name}", at = shown(*address))]
     AddressOfAnother {
         /// The node to move.
         name: String,
@@ -172,7 +172,7 @@ pub enum ClusterError {
     #[error(
         "{name} still runs at {at}, outside this launcher: stop it there first with `agora kill \
          {name}`; nothing was changed",
-        at = HostPort::from(*address)
+        at = shown(*address)
     )]
     StillRuns {
         /// The node.
@@ -184,7 +184,7 @@ pub enum ClusterError {
     #[error(
         "{at} is not on this machine: to move a product or financial node, run this command on the destination \
          machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)",
-        at = HostPort::from(*address)
+        at = shown(*address)
     )]
     NotOnThisMachine {
         /// The destination.
@@ -321,7 +321,7 @@ pub enum ClusterError {
         says: String,
     },
     /// There is no port for a new node.
-    #[error("none of the {tried} ports above {at} is free", at = HostPort::from(*address))]
+    #[error("none of the {tried} ports above {at} is free", at = shown(*address))]
     NoPortAbove {
         /// The address of the last node.
         address: SocketAddr,
@@ -349,7 +349,7 @@ pub enum ClusterError {
         paused: Vec<String>,
     },
     /// The process runs on another machine.
-    #[error("{name} is not a process of this launcher: its address {at} is elsewhere", at = HostPort::from(*address))]
+    #[error("{name} is not a process of this launcher: its address {at} is elsewhere", at = shown(*address))]
     Elsewhere {
         /// The process.
         name: String,
@@ -366,6 +366,17 @@ pub enum ClusterError {
     },
 }
 
+/// An address as a [`ClusterError`] or another message to the operator holds it, which is only ever [`shown`].
+#[allow(clippy::disallowed_methods, reason = "the messages' fields are `SocketAddr`s")]
+pub fn reported(address: &HostPort) -> Result<SocketAddr, AddressError> {
+    address.intern()
+}
+
+/// The inverse of [`reported`].
+pub fn shown(address: SocketAddr) -> HostPort {
+    address.into()
+}
+
 /// An address that can't be bound.
 #[derive(Debug)]
 pub struct Taken {
@@ -380,7 +391,7 @@ pub struct Taken {
 impl std::fmt::Display for Taken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Taken { name, address, error } = self;
-        let address = HostPort::from(*address);
+        let address = shown(*address);
         match error.kind() {
             io::ErrorKind::AddrInUse => {
                 write!(f, "port {} is taken, and {name} needs it ({address})", address.port())

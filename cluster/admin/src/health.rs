@@ -34,7 +34,8 @@ pub struct Health {
 
 impl Health {
     /// Evaluates a status and its active checks.
-    pub fn of(status: &ClusterStatus, checkup: &Checkup) -> Self {
+    #[doc(hidden)]
+    pub fn evaluate(status: &ClusterStatus, checkup: &Checkup) -> Self {
         let stalls = Role::GROUPS.map(|role| stall(status, checkup, role));
         let databases = Role::GROUPS.map(|role| database(status, checkup, role));
         let tiers = [Role::Seller, Role::Buyer].map(|role| tier(status, checkup, role));
@@ -68,8 +69,7 @@ impl Health {
 
 /// Why a database can't serve, if too few of its voters answer. A voter that the file does not list counts as up.
 pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<String> {
-    let voters =
-        status.furthest(role).and_then(|node| node.voters.as_ref()).filter(|voters| !voters.is_empty());
+    let voters = status.voters(role);
     let votes = |node: &&ProcessStatus| voters.is_none_or(|voters| voters.contains(&node.name));
     let all = status.group_size(role);
     let down: Vec<_> =

@@ -7,37 +7,55 @@
 //!
 //! Backups need the servers' storage formats, and so are a separate crate, `agora-backup`.
 
-mod access;
-pub mod addresses;
 mod alias;
-pub mod certificates;
 mod checkup;
 mod cluster_file;
-mod command;
+mod compat;
 mod data_directory;
 mod discovery;
-mod endpoints;
 mod error;
+mod group;
 mod health;
 mod members;
-pub mod membership;
-pub mod out;
+mod ports;
 mod prober;
 mod status;
+mod terminal;
+mod tls;
 mod verify;
 
-pub use access::Access;
-pub use addresses::Ports;
 pub use alias::Alias;
 pub use checkup::{Checkup, group_remarks};
-pub use cluster_file::{NewNode, new_node, with_recorded_changes, without_node, write_file};
-pub use command::{INTERRUPTED, interrupted, listen, time};
+pub use compat::*;
 pub use data_directory::set_aside;
-pub use discovery::discover;
-pub use endpoints::Endpoints;
 pub use error::{ClusterError, Taken};
-pub use health::{Health, Level, lost_quorum, tier_name, waits_for_database};
+pub use health::{Health, Level, tier_name};
 pub use members::Members;
-pub use prober::{Checksums, Prober};
-pub use status::{ClusterStatus, Condition, ProcessStatus};
-pub use verify::{Verdict, compare};
+pub use ports::{Endpoints, Ports};
+pub use prober::{Access, Checksums, Prober};
+pub use status::Condition;
+pub use terminal::{INTERRUPTED, interrupted, listen, time};
+pub use verify::Verdict;
+
+/// Terminal output. Unlike `println!`, it ignores write errors, such as a closed pipe after `| head -1`.
+pub mod out {
+    pub use crate::terminal::{COLUMNS, bytes, error, line, note, table, warning, wrap};
+}
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::cluster_file::{NewNode, new_node, with_recorded_changes, write_file};
+    pub use crate::discovery::{discover, follow_moves, list_members};
+    pub use crate::error::{reported, shown};
+    pub use crate::group::{Group, find_member};
+    pub use crate::health::{lost_quorum, waits_for_database};
+    pub use crate::ports::{
+        belongs_here, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
+        wildcard,
+    };
+    pub use crate::prober::{ledger_refusal, reported_members};
+    pub use crate::status::{ClusterStatus, ProcessStatus};
+    pub use crate::tls::{issue_all, on_disk, provide};
+    pub use crate::verify::compare;
+}

@@ -1,26 +1,31 @@
-//! Probes processes: the members of a group over gRPC, frontends over HTTP.
+//! Probes processes: the members of a group over gRPC, frontends over HTTP. With TLS, it presents the admin
+//! certificate.
 
 use std::collections::HashMap;
 use std::error::Error;
 use std::io;
 use std::time::{Duration, Instant};
 
-use agora_db_client::{Customer, Database, Options};
-use agora_net::{HostPort, Validity};
-use agora_process::{ClusterFile, ClusterFileError, Role};
+use agora_db_client::{Customer, Database, Options, Schema};
+use agora_net::{Credentials, Dialer, HostPort, Validity};
+use agora_process::internal::ClusterConfig;
+use agora_process::{ClusterFileError, Role, Tls};
 use agora_proto::WITNESS_HEADER;
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
-use agora_proto::database::{ChangeSeatReply, ChangeSeatRequest, MovedMember, StatusReply, StatusRequest};
+use agora_proto::database::{
+    ChangeSeatReply, ChangeSeatRequest, MovedMember, RaftMember, StatusReply, StatusRequest,
+};
+use futures::future::join_all;
 use parking_lot::Mutex;
 use reqwest::StatusCode;
+use tonic::Code;
 use tonic::transport::Channel;
 use uuid::Uuid;
 
-use crate::access::Access;
 use crate::status::ProcessStatus;
 
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +35,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(3);
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Slightly longer than the node's own limit for a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
-/// For a new TLS handshake, or a write probe, which the node itself gives up after 3 s.
+/// For a new TLS handshake, a read of the ledger, or a write probe, which the node itself gives up after 3 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
@@ -57,13 +62,54 @@ pub enum Checksums {
 impl Checksums {
     fn request(self, role: Role) -> StatusRequest {
         let checksum_at = match self {
-            // See `Prober::probe_at`.
+            // See `Prober::fill_at`.
             Checksums::At { .. } if role == Role::Financial => return StatusRequest::default(),
             Checksums::At { customer, .. } if role == Role::Customer => customer,
             Checksums::At { product, .. } => product,
             Checksums::Skip | Checksums::Compute => 0,
         };
         StatusRequest { checksum: self != Checksums::Skip, checksum_at }
+    }
+}
+
+/// An operator's credentials. The default is plaintext.
+#[derive(Clone, Debug, Default)]
+pub struct Access(Option<Credentials>);
+
+impl Access {
+    /// Loads the admin certificate, if TLS is on.
+    #[doc(hidden)]
+    pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
+        config
+            .credentials(Tls::ADMIN)
+            .map(Access)
+            .map_err(|error| ClusterFileError::Invalid(error.to_string()))
+    }
+
+    fn credentials(&self) -> Option<&Credentials> {
+        self.0.as_ref()
+    }
+
+    /// A dialer for servers of this role.
+    pub fn dialer(&self, server: Role) -> Dialer {
+        Dialer::new(self.0.as_ref(), server.into())
+    }
+
+    /// An HTTP client for servers of this role.
+    pub fn http(&self, server: Role) -> reqwest::Client {
+        self.dialer(server).http().build().unwrap_or_default()
+    }
+
+    /// A client of the group with this role.
+    #[doc(hidden)]
+    pub fn database<S: Schema>(&self, config: &ClusterConfig, role: Role) -> Database<S> {
+        let nodes = config.endpoints(role).iter().map(|node| (node.name.clone(), node.address.clone()));
+        let options = Options { moves: config.moves.clone(), ..Options::default() };
+        Database::new(nodes.collect(), options, self.dialer(role))
+    }
+
+    fn scheme(&self) -> &'static str {
+        if self.0.is_some() { "https" } else { "http" }
     }
 }
 
@@ -80,9 +126,10 @@ pub struct Prober {
 
 impl Prober {
     /// A prober with this cluster's admin credentials.
-    pub fn of(file: &ClusterFile) -> Result<Self, ClusterFileError> {
-        let lists_lone_ledger = file.endpoints(Role::Financial).len() == 1;
-        Ok(Prober { lists_lone_ledger, ..Prober::new(Access::of(file)?) })
+    #[doc(hidden)]
+    pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
+        let lists_lone_ledger = config.endpoints(Role::Financial).len() == 1;
+        Ok(Prober { lists_lone_ledger, ..Prober::new(Access::for_cluster(config)?) })
     }
 
     fn new(access: Access) -> Self {
@@ -97,60 +144,62 @@ impl Prober {
 
     /// Whether the process can serve; if not, why.
     pub async fn ready(&self, role: Role, address: &HostPort) -> Result<(), String> {
-        if !role.is_group() {
-            return self.http_ready(role, address, "readyz").await;
-        }
-        match self.node_status(role, address).await {
-            Ok(status) if status.ready => Ok(()),
-            Ok(status) => Err(format!("not ready: {}", status.not_ready_because)),
-            Err(why) => self.as_unreplicated_ledger(role, address, why).await,
+        match self.report(role, address, StatusRequest::default()).await? {
+            Some(status) if !status.ready => Err(format!("not ready: {}", status.not_ready_because)),
+            _ => Ok(()),
         }
     }
 
-    /// The financial service of release 97b8a18 speaks no gRPC. `why` is the failure of such a call.
-    async fn as_unreplicated_ledger(
+    /// A group member's status, `None` from any other process that is ready, or why there is neither.
+    #[doc(hidden)]
+    pub async fn report(
         &self,
         role: Role,
         address: &HostPort,
-        why: String,
-    ) -> Result<(), String> {
+        request: StatusRequest,
+    ) -> Result<Option<StatusReply>, String> {
+        if !role.is_group() {
+            return self.http_ready(role, address, "readyz").await.map(|()| None);
+        }
+        match self.node_status_by(role, address, request).await {
+            Err(why) if role == Role::Financial && self.is_unreplicated_ledger(address, &why).await => {
+                self.http_ready(role, address, "healthz").await.map(|()| None)
+            }
+            status => status.map(Some),
+        }
+    }
+
+    /// A financial service that is not a group speaks no gRPC. `why` is the failure of such a call.
+    async fn is_unreplicated_ledger(&self, address: &HostPort, why: &str) -> bool {
         let has_answered = why != NOT_LISTENING && !why.starts_with(NO_ANSWER);
-        let may_be_old = role == Role::Financial && has_answered;
         // A member of a group has this route.
-        let is_old = async || {
-            self.get(role, address, "members").await.is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
-        };
-        if may_be_old && is_old().await { self.http_ready(role, address, "healthz").await } else { Err(why) }
+        let members = self.get(Role::Financial, address, "members");
+        has_answered && members.await.is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
     }
 
     /// Fills `status` in from a probe. Returns the moved customer nodes that the process knows of.
-    pub async fn probe(
+    #[doc(hidden)]
+    pub async fn fill(
         &self,
         status: &mut ProcessStatus,
         checksums: Checksums,
     ) -> Result<Vec<MovedMember>, String> {
-        self.probe_by(status, checksums.request(status.role)).await
+        self.fill_by(status, checksums.request(status.role)).await
     }
 
     /// Fills the status of a group's member in, with its checksum at this position.
-    pub async fn probe_at(&self, status: &mut ProcessStatus, checksum_at: u64) -> Result<(), String> {
-        self.probe_by(status, StatusRequest { checksum: true, checksum_at }).await.map(drop)
+    #[doc(hidden)]
+    pub async fn fill_at(&self, status: &mut ProcessStatus, checksum_at: u64) -> Result<(), String> {
+        self.fill_by(status, StatusRequest { checksum: true, checksum_at }).await.map(drop)
     }
 
-    async fn probe_by(
+    async fn fill_by(
         &self,
         status: &mut ProcessStatus,
         request: StatusRequest,
     ) -> Result<Vec<MovedMember>, String> {
-        let (role, address) = (status.role, status.host_port());
-        let reply = match role.is_group() {
-            true => match self.node_status_by(role, &address, request).await {
-                Err(why) => self.as_unreplicated_ledger(role, &address, why).await.map(|()| None),
-                Ok(reply) => Ok(Some(reply)),
-            },
-            false => self.ready(role, &address).await.map(|()| None),
-        };
-        let Some(mut reply) = reply? else {
+        let (role, address) = (status.role, status.address.clone());
+        let Some(mut reply) = self.report(role, &address, request).await? else {
             status.ready = true;
             return Ok(Vec::new());
         };
@@ -185,12 +234,15 @@ impl Prober {
     ) -> Result<StatusReply, String> {
         let mut client = self.node(role, address)?;
         let timeout = if request.checksum { CHECKSUM_TIMEOUT } else { PROBE_TIMEOUT };
-        let reply = tokio::time::timeout(timeout, client.status(request)).await;
-        match reply {
-            Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) => Err(describe(&status)),
-            Err(_) => Err(no_answer(timeout)),
-        }
+        call(timeout, client.status(request)).await?.map_err(|status| describe(&status))
+    }
+
+    /// The members that any of a group's nodes in the file knows of, with repeats.
+    pub(crate) async fn known_members(&self, config: &ClusterConfig, role: Role) -> Vec<RaftMember> {
+        let channels =
+            config.endpoints(role).iter().filter_map(|node| self.channel(role, &node.address).ok());
+        let lists = join_all(channels.map(|channel| reported_members(channel, PROBE_TIMEOUT)));
+        lists.await.into_iter().flatten().flatten().collect()
     }
 
     /// Proposes a membership change through a member.
@@ -200,27 +252,17 @@ impl Prober {
         address: &HostPort,
         request: ChangeSeatRequest,
     ) -> Result<ChangeSeatReply, String> {
-        let mut client = self.node(role, address)?;
-        match tokio::time::timeout(CHANGE_TIMEOUT, client.change_seat(request)).await {
-            Ok(Err(status)) if status.code() == tonic::Code::PermissionDenied => {
+        match call(CHANGE_TIMEOUT, self.node(role, address)?.change_seat(request)).await? {
+            Err(status) if status.code() == Code::PermissionDenied => {
                 Ok(ChangeSeatReply { outcome: Outcome::Refused.into(), why: describe(&status) })
             }
-            Ok(Ok(reply)) => Ok(reply.into_inner()),
-            Ok(Err(status)) => Err(describe(&status)),
-            Err(_) => Err(no_answer(CHANGE_TIMEOUT)),
+            reply => reply.map_err(|status| describe(&status)),
         }
     }
 
     /// A node's latest epochs or terms, and its broken links. `None` if it is silent or predates the call.
     pub async fn inspect(&self, role: Role, address: &HostPort) -> Option<Inspection> {
-        let mut client = DiagnosticsClient::new(self.channel(role, address).ok()?);
-        Some(
-            tokio::time::timeout(PROBE_TIMEOUT, client.inspect(InspectRequest {}))
-                .await
-                .ok()?
-                .ok()?
-                .into_inner(),
-        )
+        inspect(self.channel(role, address).ok()?, PROBE_TIMEOUT).await
     }
 
     /// Has a node replicate a no-op. `None` if it predates the call.
@@ -229,13 +271,10 @@ impl Prober {
         role: Role,
         address: &HostPort,
     ) -> Result<Option<ProbeWriteReply>, String> {
-        use tonic::Code::{PermissionDenied, Unimplemented};
         let mut client = DiagnosticsClient::new(self.channel(role, address)?);
-        match tokio::time::timeout(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await {
-            Ok(Ok(reply)) => Ok(Some(reply.into_inner())),
-            Ok(Err(status)) if matches!(status.code(), Unimplemented | PermissionDenied) => Ok(None),
-            Ok(Err(status)) => Err(describe(&status)),
-            Err(_) => Err(no_answer(CHECK_TIMEOUT)),
+        match call(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await? {
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Ok(None),
+            reply => reply.map(Some).map_err(|status| describe(&status)),
         }
     }
 
@@ -245,7 +284,7 @@ impl Prober {
         if self.access.credentials().is_none() || process.ready || process.applied.is_some() {
             return false;
         }
-        let (role, address) = (process.role, &process.host_port());
+        let (role, address) = (process.role, &process.address);
         if !role.is_group() {
             return self
                 .get(role, address, "healthz")
@@ -253,17 +292,15 @@ impl Prober {
                 .is_err_and(|error| agora_net::is_tls_refusal(&error));
         }
         let Ok(mut client) = self.node(role, address) else { return false };
-        match tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await {
-            Ok(Err(status)) => {
-                status.code() == tonic::Code::PermissionDenied || agora_net::is_tls_refusal(&status)
-            }
+        match call(PROBE_TIMEOUT, client.status(StatusRequest::default())).await {
+            Ok(Err(status)) => status.code() == Code::PermissionDenied || agora_net::is_tls_refusal(&status),
             _ => false,
         }
     }
 
     /// The certificate that a process presents to a new connection, if TLS is on.
     pub(crate) async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
-        let inspecting = self.access.credentials()?.inspect(process.role.into(), process.host_port());
+        let inspecting = self.access.credentials()?.inspect(process.role.into(), process.address.clone());
         let timeout = if process.ready { CHECK_TIMEOUT } else { PROBE_TIMEOUT };
         Some(match tokio::time::timeout(timeout, inspecting).await {
             Ok(inspected) => inspected.map_err(|error| error.to_string()),
@@ -299,24 +336,14 @@ impl Prober {
 
     /// Why the ledger takes no payments of a shop that has this purchase on record, if it says so.
     pub(crate) async fn ledger_refuses(&self, address: &HostPort, witness: &str) -> Option<String> {
-        let request = self.financial.get(format!("{}://{address}/ledger", self.access.scheme()));
-        let answer = request.header(WITNESS_HEADER, witness).timeout(CHECK_TIMEOUT).send().await.ok()?;
-        Some(
-            Some(answer)
-                .filter(|it| it.status() == StatusCode::CONFLICT)?
-                .text()
-                .await
-                .ok()?
-                .trim()
-                .to_owned(),
-        )
+        let url = format!("{}://{address}", self.access.scheme());
+        ledger_refusal(&self.financial, &url, Some(witness)).await.ok()?
     }
 
     /// Some completed purchase, if there is one and the customer database answers.
-    pub async fn witness(&self, file: &ClusterFile, timeout: Duration) -> Option<String> {
-        let nodes = file.customer.iter().map(|node| (node.name.clone(), node.host_port())).collect();
-        let options = Options { moves: file.move_counts(), ..Options::default() };
-        let customer = Database::<Customer>::new(nodes, options, self.access.dialer(Role::Customer));
+    #[doc(hidden)]
+    pub async fn any_purchase(&self, config: &ClusterConfig, timeout: Duration) -> Option<String> {
+        let customer = self.access.database::<Customer>(config, Role::Customer);
         let purchase = customer.any_purchase(Instant::now() + timeout).await.ok()?.ok()??;
         Some(Uuid::from_bytes(purchase).to_string())
     }
@@ -344,6 +371,46 @@ impl Prober {
             }
         }
     }
+}
+
+/// The members that the node behind a channel knows of. The timeout is for each call.
+pub async fn reported_members(channel: Channel, timeout: Duration) -> Option<Vec<RaftMember>> {
+    let mut client = DatabaseClient::new(channel.clone());
+    match call(timeout, client.status(StatusRequest::default())).await.ok()?.ok()?.group? {
+        Group::Raft(raft) => Some(raft.members),
+        Group::Broadcast(_) => Some(inspect(channel, timeout).await?.members),
+    }
+}
+
+async fn inspect(channel: Channel, timeout: Duration) -> Option<Inspection> {
+    call(timeout, DiagnosticsClient::new(channel).inspect(InspectRequest {})).await.ok()?.ok()
+}
+
+/// Has the ledger's member at `url` make a linearizable read. Returns its refusal if it lacks the `witness`'s charge.
+pub async fn ledger_refusal(
+    http: &reqwest::Client,
+    url: &str,
+    witness: Option<&str>,
+) -> reqwest::Result<Option<String>> {
+    let mut request = http.get(format!("{url}/ledger")).timeout(CHECK_TIMEOUT);
+    if let Some(witness) = witness {
+        request = request.header(WITNESS_HEADER, witness);
+    }
+    let response = request.send().await?;
+    if response.status() == StatusCode::CONFLICT {
+        return Ok(Some(response.text().await?.trim().to_owned()));
+    }
+    // Reading the body returns the connection to the pool.
+    response.error_for_status()?.bytes().await.map(|_| None)
+}
+
+/// Awaits a gRPC call. The outer error says that it timed out.
+async fn call<T>(
+    timeout: Duration,
+    reply: impl Future<Output = tonic::Result<tonic::Response<T>>>,
+) -> Result<tonic::Result<T>, String> {
+    let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| no_answer(timeout))?;
+    Ok(reply.map(tonic::Response::into_inner))
 }
 
 /// Why a gRPC call failed. tonic calls every failure to connect "tcp connect error"; the cause is in its sources.

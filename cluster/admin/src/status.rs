@@ -1,7 +1,6 @@
 //! A cluster's status: each process's state, and what it reports about itself.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
@@ -30,17 +29,12 @@ impl ClusterStatus {
 
     /// The responding node of a database with the highest applied position.
     pub fn furthest(&self, role: Role) -> Option<&ProcessStatus> {
-        let responding = self.processes.iter().filter(|node| node.role == role && node.applied.is_some());
+        let responding = self.of_role(role).filter(|node| node.applied.is_some());
         responding.max_by_key(|node| node.applied)
     }
 
-    /// The product node that says it leads the highest term with a leader. Followers may still name a dead
-    /// one, and a deposed leader may not know it yet.
-    pub fn acting_leader(&self) -> Option<&ProcessStatus> {
-        self.acting_leader_of(Role::Product)
-    }
-
-    /// The same for either Raft group.
+    /// The node of a Raft group that says it leads the highest term with a leader. Followers may still name a
+    /// dead one, and a deposed leader may not know it yet.
     pub fn acting_leader_of(&self, role: Role) -> Option<&ProcessStatus> {
         let claimants = self.of_role(role).filter(|node| node.raft_role.as_deref() == Some("leader"));
         let leader = claimants.max_by_key(|node| node.term)?;
@@ -48,17 +42,20 @@ impl ClusterStatus {
         (!is_deposed).then_some(leader)
     }
 
+    /// A group's voters, if its furthest node reports any.
+    pub fn voters(&self, role: Role) -> Option<&Vec<String>> {
+        self.furthest(role)?.voters.as_ref().filter(|all| !all.is_empty())
+    }
+
     /// The number of a group's voters or, if no node reports them, of its nodes in the cluster file.
     pub fn group_size(&self, role: Role) -> usize {
-        let voters = self.furthest(role).and_then(|node| node.voters.as_ref()).filter(|all| !all.is_empty());
-        voters.map_or_else(|| self.of_role(role).count(), Vec::len)
+        self.voters(role).map_or_else(|| self.of_role(role).count(), Vec::len)
     }
 
     /// The names of a database's nodes: those of the cluster file, and voters that were added with another machine's file.
     pub fn members(&self, role: Role) -> BTreeSet<&str> {
         let listed = self.of_role(role).map(|node| &node.name);
-        let voters = self.furthest(role).and_then(|node| node.voters.as_ref());
-        listed.chain(voters.into_iter().flatten()).map(String::as_str).collect()
+        listed.chain(self.voters(role).into_iter().flatten()).map(String::as_str).collect()
     }
 }
 
@@ -97,9 +94,8 @@ pub struct ProcessStatus {
     pub name: String,
     /// Its role.
     pub role: Role,
-    /// Its advertised address, [interned](HostPort::intern). Read it with [`Self::host_port`].
-    #[serde(with = "agora_net::serde_address")]
-    pub address: SocketAddr,
+    /// Its advertised address.
+    pub address: HostPort,
     /// Its process id, while it has one.
     pub pid: Option<u32>,
     /// Whether it runs.
@@ -168,13 +164,8 @@ pub struct ProcessStatus {
 }
 
 impl ProcessStatus {
-    /// Its address.
-    pub fn host_port(&self) -> HostPort {
-        self.address.into()
-    }
-
     /// The status of a process that has not been probed.
-    pub fn new(name: &str, role: Role, address: SocketAddr) -> Self {
+    pub fn new(name: &str, role: Role, address: HostPort) -> Self {
         ProcessStatus {
             name: name.to_owned(),
             role,

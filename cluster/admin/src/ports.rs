@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agora_net::HostPort;
-use agora_process::{ClusterFile, Endpoint, FreePorts, Role, standard_cluster};
+use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_process::{FreePorts, Role};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{ClusterError, Taken};
+use crate::error::{ClusterError, Taken, reported};
 
 /// How a standard cluster on this machine chooses its ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,11 +24,15 @@ pub enum Ports {
 /// The default base port, which puts customer nodes at 7101 and buyers at 8201.
 pub const STANDARD_BASE: u16 = 7000;
 
-const CUSTOMER_OFFSET: u32 = 101;
-const PRODUCT_OFFSET: u32 = 201;
-const FINANCIAL_OFFSET: u32 = 1000;
-const SELLER_OFFSET: u32 = 1101;
 const BUYER_OFFSET: u32 = 1201;
+/// How far above the base the ports of each role start.
+const OFFSETS: [(Role, u32); 5] = [
+    (Role::Customer, 101),
+    (Role::Product, 201),
+    (Role::Financial, 1000),
+    (Role::Seller, 1101),
+    (Role::Buyer, BUYER_OFFSET),
+];
 
 /// The highest base port, which puts the last buyer frontend at 65535.
 pub const HIGHEST_BASE: u16 = u16::MAX - 1204;
@@ -42,54 +47,45 @@ const RESERVED_PORTS: u16 = 21;
 ///
 /// # Errors
 /// The base port is too high.
-pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
-    let mut file = standard_cluster(data, || local(0));
-    let highest = u32::from(base) + BUYER_OFFSET + file.buyer.len() as u32 - 1;
+pub fn standard(base: u16, data: PathBuf) -> Result<ClusterConfig, ClusterError> {
+    let mut config = ClusterConfig::standard(data, || local(0));
+    let highest = u32::from(base) + BUYER_OFFSET + config.buyer.len() as u32 - 1;
     if highest > u32::from(u16::MAX) {
         return Err(ClusterError::BasePort(base, highest));
     }
-    set_ports(&mut file, |offset, index| (u32::from(base) + offset + index as u32) as u16);
-    Ok(file)
+    for (role, offset) in OFFSETS {
+        for (endpoint, port) in config.endpoints_mut(role).iter_mut().zip(u32::from(base) + offset..) {
+            endpoint.address = local(port as u16);
+        }
+    }
+    Ok(config)
 }
 
 /// Gives the standard cluster's financial service this many members: `financial`, `financial-2` and so on, on the ports after the first
 /// member's.
-pub fn set_ledger_members(file: &mut ClusterFile, count: u16) {
-    let first = file.financial.address;
-    let further = (1..count).map(|n| Endpoint {
-        name: format!("financial-{}", n + 1),
-        address: local(first.port().saturating_add(n)),
-    });
-    let members = file.endpoints(Role::Financial).into_iter().take(1).chain(further);
-    file.set_endpoints(Role::Financial, members.collect());
+pub fn set_ledger_members(config: &mut ClusterConfig, count: u16) {
+    let members = &mut config.financial.members;
+    let Some(port) = members.first().map(|first| first.address.port()) else { return };
+    let further = |n| Endpoint::new(format!("financial-{}", n + 1), local(port.saturating_add(n)));
+    members.truncate(1);
+    members.extend((1..count).map(further));
 }
 
 /// Like [`standard`], on free ports. Also returns their reservation, which has room for a ledger of three.
 ///
 /// # Errors
 /// There are too few free ports.
-pub fn standard_on_free_ports(data: PathBuf) -> Result<(ClusterFile, FreePorts), ClusterError> {
+pub fn standard_on_free_ports(data: PathBuf) -> Result<(ClusterConfig, FreePorts), ClusterError> {
     let mut ports = FreePorts::claim(RESERVED_PORTS).map_err(ClusterError::NoFreePorts)?;
     // If the reservation were too small, validation would reject the duplicate port 0.
-    let file = standard_cluster(data, || ports.next().unwrap_or(local(0)));
-    Ok((file, ports))
+    let config = ClusterConfig::standard(data, || {
+        ports.next().map_or(local(0), |free| (free.ip(), free.port()).into())
+    });
+    Ok((config, ports))
 }
 
-fn local(port: u16) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
-}
-
-fn set_ports(file: &mut ClusterFile, mut port: impl FnMut(u32, usize) -> u16) {
-    let mut set = |offset: u32, endpoints: &mut Vec<Endpoint>| {
-        for (index, endpoint) in endpoints.iter_mut().enumerate() {
-            endpoint.address = local(port(offset, index));
-        }
-    };
-    set(CUSTOMER_OFFSET, &mut file.customer);
-    set(PRODUCT_OFFSET, &mut file.product);
-    set(SELLER_OFFSET, &mut file.seller);
-    set(BUYER_OFFSET, &mut file.buyer);
-    file.financial.address = local(port(FINANCIAL_OFFSET, 0));
+fn local(port: u16) -> HostPort {
+    (Ipv4Addr::LOCALHOST, port).into()
 }
 
 /// Whether the address belongs to this machine.
@@ -104,21 +100,21 @@ fn local_socket(address: &HostPort) -> Option<SocketAddr> {
 }
 
 /// Whether a process belongs on this machine: by its address, or behind NAT by the one that it binds.
-pub fn belongs_here(file: &ClusterFile, name: &str, address: &HostPort) -> bool {
-    let is_ours = |listen: HostPort| !listen.is_unspecified() && !listen.is_loopback() && is_local(&listen);
-    is_local(address) || file.listen.get(name).is_some_and(|listen| is_ours(listen.host_port()))
+pub fn belongs_here(config: &ClusterConfig, name: &str, address: &HostPort) -> bool {
+    let is_ours = |listen: &HostPort| !listen.is_unspecified() && !listen.is_loopback() && is_local(listen);
+    is_local(address) || config.listen.get(name).is_some_and(is_ours)
 }
 
 /// The wildcard address to bind for a host name, which on its own machine often resolves to the unreachable
 /// 127.0.1.1.
-pub fn wildcard(address: &HostPort) -> Option<SocketAddr> {
+pub fn wildcard(address: &HostPort) -> Option<HostPort> {
     (address.socket_addr().is_none() && !address.is_loopback()).then(|| ([0; 4], address.port()).into())
 }
 
 /// Waits for DNS, which may be late at boot. The wait is bounded because a dead machine's name may never resolve.
-pub async fn wait_for_names(file: &ClusterFile) {
+pub async fn wait_for_names(config: &ClusterConfig) {
     const TIMEOUT: Duration = Duration::from_secs(30);
-    let resolved = file.host_ports().map(async |(_, name, address)| {
+    let resolved = config.processes().map(|(_, name, address)| async move {
         let retrying = async {
             while address.resolve().await.is_err() {
                 tokio::time::sleep(Duration::from_secs(1)).await;
@@ -133,12 +129,12 @@ pub async fn wait_for_names(file: &ClusterFile) {
 
 /// The sockets that a process binds.
 pub fn listeners<'a>(
-    file: &ClusterFile,
+    config: &ClusterConfig,
     name: &'a str,
     address: &HostPort,
 ) -> std::vec::IntoIter<(&'a str, HostPort)> {
-    let mut all = vec![(name, file.bind_address(name, address))];
-    all.extend(file.metrics.get(name).map(|metrics| (name, metrics.host_port())));
+    let mut all = vec![(name, config.bind_address(name, address))];
+    all.extend(config.metrics.get(name).map(|metrics| (name, metrics.clone())));
     all.into_iter()
 }
 
@@ -168,7 +164,7 @@ pub async fn check_free_within<'a>(
     for (name, address) in processes {
         while let Err(error) = try_bind(&address) {
             if Instant::now() >= until {
-                taken.push(Taken { name: name.to_owned(), address: address.intern()?, error });
+                taken.push(Taken { name: name.to_owned(), address: reported(&address)?, error });
                 break;
             }
             sleep(RETRY_INTERVAL).await;
@@ -177,20 +173,56 @@ pub async fn check_free_within<'a>(
     if taken.is_empty() { Ok(()) } else { Err(ClusterError::AddressTaken { taken }) }
 }
 
+/// The addresses for clients and tools.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoints {
+    /// URLs of the buyer frontends.
+    pub buyer: Vec<String>,
+    /// URLs of the seller frontends.
+    pub seller: Vec<String>,
+    /// Addresses of the customer nodes.
+    pub customer_db: Vec<String>,
+    /// Addresses of the product nodes.
+    pub product_db: Vec<String>,
+    /// URL of the financial service.
+    pub financial: String,
+}
+
+impl Endpoints {
+    /// Collects them from a cluster file.
+    #[doc(hidden)]
+    pub fn for_cluster(config: &ClusterConfig) -> Self {
+        let urls = |endpoints: &[Endpoint]| endpoints.iter().map(|e| config.url(&e.address)).collect();
+        let addresses = |endpoints: &[Endpoint]| endpoints.iter().map(|e| e.address.to_string()).collect();
+        Endpoints {
+            buyer: urls(&config.buyer),
+            seller: urls(&config.seller),
+            customer_db: addresses(&config.customer),
+            product_db: addresses(&config.product),
+            financial: config
+                .financial
+                .members
+                .first()
+                .map(|first| config.url(&first.address))
+                .unwrap_or_default(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_standard_ports_are_the_documented_ones() {
-        let file = standard(STANDARD_BASE, "data".into()).unwrap();
+        let config = standard(STANDARD_BASE, "data".into()).unwrap();
         let ports = |endpoints: &[Endpoint]| endpoints.iter().map(|e| e.address.port()).collect::<Vec<_>>();
-        assert_eq!(ports(&file.customer), [7101, 7102, 7103, 7104, 7105]);
-        assert_eq!(ports(&file.product), [7201, 7202, 7203, 7204, 7205]);
-        assert_eq!(ports(&file.seller), [8101, 8102, 8103, 8104]);
-        assert_eq!(ports(&file.buyer), [8201, 8202, 8203, 8204]);
-        assert_eq!(file.financial.address.port(), 8000);
-        file.validate().unwrap();
+        assert_eq!(ports(&config.customer), [7101, 7102, 7103, 7104, 7105]);
+        assert_eq!(ports(&config.product), [7201, 7202, 7203, 7204, 7205]);
+        assert_eq!(ports(&config.seller), [8101, 8102, 8103, 8104]);
+        assert_eq!(ports(&config.buyer), [8201, 8202, 8203, 8204]);
+        assert_eq!(ports(&config.financial.members), [8000]);
+        config.validate().unwrap();
     }
 
     #[test]
@@ -206,16 +238,17 @@ mod tests {
         let (one, _claim) = standard_on_free_ports("one".into()).unwrap();
         let (other, _other_claim) = standard_on_free_ports("other".into()).unwrap();
         one.validate().unwrap();
-        let addresses = |file: &ClusterFile| file.host_ports().map(|(_, _, at)| at).collect::<Vec<_>>();
+        let addresses =
+            |config: &ClusterConfig| config.processes().map(|(_, _, at)| at.clone()).collect::<Vec<_>>();
         assert!(addresses(&one).iter().all(|address| !addresses(&other).contains(address)));
-        check_free(one.host_ports().map(|(_, name, address)| (name, address))).await.unwrap();
+        check_free(one.processes().map(|(_, name, address)| (name, address.clone()))).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_taken_port_is_reported_with_the_process_that_needs_it() {
-        let holder = TcpListener::bind(local(0)).unwrap();
-        let address = holder.local_addr().unwrap();
-        let error = check_free([("seller-1", address.into())].into_iter()).await.unwrap_err().to_string();
+        let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = local(holder.local_addr().unwrap().port());
+        let error = check_free([("seller-1", address.clone())].into_iter()).await.unwrap_err().to_string();
         assert!(
             error.contains(&format!("port {} is taken, and seller-1 needs it", address.port())),
             "{error}"
@@ -224,7 +257,7 @@ mod tests {
 
     #[test]
     fn loopback_is_local_and_a_documentation_address_is_not() {
-        assert!(is_local(&local(7101).into()));
+        assert!(is_local(&local(7101)));
         assert!(!is_local(&HostPort::from(([192, 0, 2, 17], 7101))));
     }
 }

@@ -1,7 +1,13 @@
-//! Terminal output. Unlike `println!`, it ignores write errors, such as a closed pipe after `| head -1`.
+//! What all commands share: output, shutdown signals and argument parsing.
+//!
+//! Unlike `println!`, the output ignores write errors, such as a closed pipe after `| head -1`.
 
 use std::io::Write;
+use std::process::ExitCode;
+use std::time::Duration;
 
+use agora_process::Shutdown;
+use anyhow::Context;
 use comfy_table::{Table, TableComponent, presets};
 
 /// Prints a line to standard output.
@@ -65,6 +71,25 @@ pub fn bytes(count: u64) -> String {
     }
     let digits = if unit == 0 || value >= 100.0 { 0 } else { 1 };
     format!("{value:.digits$} {}", UNITS.get(unit).unwrap_or(&""))
+}
+
+/// The conventional exit status after SIGINT.
+pub const INTERRUPTED: u8 = 130;
+
+/// Installs the handlers for the shutdown signals.
+pub fn listen() -> anyhow::Result<Shutdown> {
+    Shutdown::listen().context("can't listen for signals")
+}
+
+/// Parses a duration argument.
+pub fn time(text: &str) -> Result<Duration, String> {
+    humantime::parse_duration(text).map_err(|_| "expected a number with a unit, like 90s or 5m".to_owned())
+}
+
+/// Reports an interrupted command, and returns its exit status.
+pub fn interrupted() -> ExitCode {
+    note("interrupted; all processes stopped");
+    ExitCode::from(INTERRUPTED)
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use agora_net::{CertRole, Credentials, HostPort, PemFiles, Validity};
-use agora_process::{ClusterFile, ClusterFileError, Tls};
+use agora_process::internal::ClusterConfig;
+use agora_process::{ClusterFileError, Tls};
 use anyhow::{Context, ensure};
 
 pub use authority::{Authority, CA_DAYS};
@@ -18,12 +19,12 @@ pub const DEFAULT_DAYS: u16 = 365;
 
 /// Issues a cluster's certificates. Existing ones are renewed with their hosts, since nodes may have been
 /// added or moved.
-pub fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
+pub fn issue_all(config: &ClusterConfig, directory: &Path) -> anyhow::Result<Tls> {
     let tls = Tls::in_directory(directory);
     let authority = Authority::open_or_create(&tls.ca)?;
     let mut wanted = BTreeMap::from([(Tls::ADMIN.to_owned(), (CertRole::Admin, BTreeSet::new()))]);
-    for (role, name, address) in file.host_ports() {
-        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(&address))));
+    for (role, name, address) in config.processes() {
+        wanted.insert(name.to_owned(), (role.into(), BTreeSet::from_iter(hosts_of(address))));
     }
     for name in names_in(directory)? {
         if let Ok(Some((role, known))) = renewable(&authority, &tls.files(&name)) {
@@ -80,16 +81,20 @@ pub(crate) fn hosts_of(address: &HostPort) -> Vec<String> {
 
 /// Makes sure that a new or moved node has a certificate for its address, if TLS is on. A move may
 /// still fail, so the previous address stays valid.
-pub fn provide(file: &ClusterFile, name: &str, previous: Option<&HostPort>) -> Result<(), ClusterFileError> {
-    let process = file.host_ports().find(|(_, other, _)| *other == name);
-    let (Some(tls), Some((role, _, address))) = (&file.tls, process) else { return Ok(()) };
+pub fn provide(
+    config: &ClusterConfig,
+    name: &str,
+    previous: Option<&HostPort>,
+) -> Result<(), ClusterFileError> {
+    let process = config.processes().find(|(_, other, _)| *other == name);
+    let (Some(tls), Some((role, _, address))) = (&config.tls, process) else { return Ok(()) };
     let (files, host) = (tls.files(name), address.host());
     if Credentials::load(files.clone()).is_ok_and(|own| own.is_valid_for(&host) && !own.is_revoked()) {
         return Ok(());
     }
     let issued = Authority::open(&files.ca).and_then(|authority| {
         ensure!(files.cert != tls.cert, "other processes use the same path");
-        let hosts = [&address].into_iter().chain(previous).flat_map(hosts_of);
+        let hosts = [address].into_iter().chain(previous).flat_map(hosts_of);
         authority.issue(&files, name, role.into(), hosts.collect(), DEFAULT_DAYS)
     });
     let path = files.cert.display();
@@ -99,7 +104,7 @@ pub fn provide(file: &ClusterFile, name: &str, previous: Option<&HostPort>) -> R
 }
 
 /// Validates the certificate files of a process, or of the admin, as startup would.
-pub fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
+pub fn on_disk(config: &ClusterConfig, name: &str) -> Vec<Validity> {
     let validate = |(files, usage): (PemFiles, _)| {
         let path = files.cert.display().to_string();
         match Credentials::load_for(files, usage).map(|credentials| credentials.validity()) {
@@ -108,5 +113,5 @@ pub fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
             Err(error) => Validity::Invalid(error.to_string()),
         }
     };
-    file.certificates(name).into_iter().map(validate).collect()
+    config.certificates(name).into_iter().map(validate).collect()
 }
