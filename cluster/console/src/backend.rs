@@ -1,50 +1,79 @@
-//! The interface to the program that hosts the console.
+//! How the console observes and controls a cluster.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agora_admin::Prober;
 use agora_net::HostPort;
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_proto::admin::Era;
-use agora_proto::database::{RaftMember, StatusReply};
+use agora_proto::database::{RaftMember, StatusReply, StatusRequest};
 use async_trait::async_trait;
 use serde::Serialize;
 
 /// A process to probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Its name in the cluster file.
     pub name: String,
-    /// Its tier.
     pub role: Role,
-    /// Its address, [interned](HostPort::intern). Read it with [`Self::host_port`].
-    pub address: SocketAddr,
+    pub address: HostPort,
 }
 
 impl Target {
-    /// Its address.
-    pub fn host_port(&self) -> HostPort {
-        self.address.into()
+    pub fn all(config: &ClusterConfig) -> Vec<Target> {
+        let all = config.processes();
+        all.map(|(role, name, at)| Target { name: name.to_owned(), role, address: at.clone() }).collect()
     }
 }
 
 /// Read access to the processes. Every call must time out by itself.
 #[async_trait]
 pub trait Observer: Send + Sync {
-    /// The current cluster file.
-    fn file(&self) -> Arc<ClusterFile>;
+    fn config(&self) -> Arc<ClusterConfig>;
     /// A group member's status, `None` from any other live process, or why there was no response.
     async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String>;
     /// A database node's latest epochs or terms, oldest first; none if it does not report them.
-    async fn eras(&self, _target: &Target) -> Vec<Era> {
-        Vec::new()
-    }
+    async fn eras(&self, target: &Target) -> Vec<Era>;
     /// The member list that a customer node knows, after its log position; `None` if it does not report one.
-    async fn members(&self, _target: &Target) -> Option<(u64, Vec<RaftMember>)> {
-        None
-    }
+    async fn members(&self, target: &Target) -> Option<(u64, Vec<RaftMember>)>;
     /// A frontend's metrics, in Prometheus's text format.
     async fn metrics(&self, target: &Target) -> Option<String>;
+}
+
+/// Observes a cluster with the prober that `status` uses.
+pub struct Probing {
+    /// Has the cluster's admin credentials.
+    pub prober: Prober,
+    /// Returns the current configuration. A launcher's changes with the membership.
+    pub config: Box<dyn Fn() -> Arc<ClusterConfig> + Send + Sync>,
+}
+
+#[async_trait]
+impl Observer for Probing {
+    fn config(&self) -> Arc<ClusterConfig> {
+        (self.config)()
+    }
+
+    async fn probe(&self, target: &Target) -> Result<Option<StatusReply>, String> {
+        match target.role.is_group() {
+            true => self.prober.report(target.role, &target.address, StatusRequest::default()).await,
+            // `/readyz` would cost both databases a quorum read.
+            false => self.prober.http_ready(target.role, &target.address, "healthz").await.map(|()| None),
+        }
+    }
+
+    async fn eras(&self, target: &Target) -> Vec<Era> {
+        self.prober.inspect(target.role, &target.address).await.unwrap_or_default().eras
+    }
+
+    async fn members(&self, target: &Target) -> Option<(u64, Vec<RaftMember>)> {
+        let found = self.prober.inspect(target.role, &target.address).await?;
+        Some((found.members_since, found.members))
+    }
+
+    async fn metrics(&self, target: &Target) -> Option<String> {
+        self.prober.frontend_metrics(self.config().metrics_url(&target.name, &target.address)).await
+    }
 }
 
 /// Control over the processes.

@@ -8,9 +8,9 @@ mod actions;
 mod assets;
 mod backend;
 mod board;
+mod compat;
 mod eras;
 mod events;
-mod guard;
 mod load;
 mod metrics;
 mod monitor;
@@ -29,8 +29,15 @@ use agora_workload::shoppers::Shop;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-pub use backend::{Finding, Launcher, Life, Observer, Signal, Target};
+pub use backend::{Finding, Launcher, Life, Signal};
+pub use compat::{Observer, Target};
 pub use load::CUSTOMERS_MAX;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::backend::Probing;
+}
 
 /// What the page may do.
 pub enum Mode {
@@ -63,12 +70,13 @@ impl Console {
     ///
     /// # Errors
     /// The port is taken.
-    pub async fn start(port: u16, observer: Arc<dyn Observer>, mode: Mode) -> io::Result<Self> {
+    #[doc(hidden)]
+    pub async fn serve(port: u16, observer: Arc<dyn backend::Observer>, mode: Mode) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
-        let guard = guard::Guard::new(listener.local_addr()?.port());
+        let guard = server::Guard::new(listener.local_addr()?.port());
         let (url, mut tasks) = (guard.url(), JoinSet::new());
-        let file = observer.file();
-        let board = |mode| Arc::new(board::Board::new(&file.cluster, mode));
+        let config = observer.config();
+        let board = |mode| Arc::new(board::Board::new(&config.cluster, mode));
         let (board, launcher, demo) = match mode {
             Mode::ReadOnly => (board("read-only"), None, None),
             Mode::Operate(launcher) => (board("operate"), Some(launcher), None),

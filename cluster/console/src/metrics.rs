@@ -32,9 +32,8 @@ pub async fn run(observer: Arc<dyn Observer>, board: Arc<Board>) {
 
 async fn scrape(observer: &dyn Observer) -> BTreeMap<String, Counters> {
     let mut scrapes = Vec::new();
-    for (role, name, address) in observer.file().processes() {
-        if matches!(role, Role::Buyer | Role::Seller) {
-            let target = Target { name: name.to_owned(), role, address };
+    for target in Target::all(&observer.config()) {
+        if matches!(target.role, Role::Buyer | Role::Seller) {
             scrapes.push(async move {
                 observer.metrics(&target).await.map(|text| (target.name, Counters::parse(&text)))
             });

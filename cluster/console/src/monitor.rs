@@ -39,9 +39,9 @@ async fn poll(
     let (mut shown, mut changed) = (Topology::default(), Instant::now());
     let mut eras = board.read(|view| view.eras.clone());
     for tick in (0_u64..).take_while(|_| board.is_watched()) {
-        let (file, is_frame) = (observer.file(), tick.is_multiple_of(FRAME_TICKS));
+        let (config, is_frame) = (observer.config(), tick.is_multiple_of(FRAME_TICKS));
         if is_frame {
-            retarget(&mut probes, &file);
+            retarget(&mut probes, &config);
             collect(&mut probes, launcher, board);
         }
         if tick.is_multiple_of(PROBE_TICKS) {
@@ -56,7 +56,7 @@ async fn poll(
         }
         tokio::time::sleep(TICK).await;
         collect(&mut probes, launcher, board);
-        let now = Topology::of(&probes, &file);
+        let now = Topology::of(&probes, &config);
         if !now.has_same_state(&shown) {
             changed = Instant::now();
         } else if !is_frame {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_net::HostPort;
-use agora_process::{ClusterFile, Role};
+use agora_admin::internal::{follow_moves, list_members};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_proto::admin::Era;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{BroadcastStatus, RaftMember, RaftStatus, StatusReply};
@@ -179,28 +180,17 @@ pub fn members(probes: &[Probe], role: Role) -> &[RaftMember] {
 }
 
 /// Follows the membership: the file's processes, and the moves and additions that only the groups know of.
-pub fn retarget(probes: &mut Vec<Probe>, file: &ClusterFile) {
-    let parse = |text: &str| text.parse::<HostPort>().ok()?.intern().ok();
-    let listed = file.processes().map(|(role, name, address)| {
-        let moves = probes.iter().filter_map(Probe::broadcast).flat_map(|group| &group.moved);
-        let newer = moves.filter(|moved| moved.name == name && moved.moves > file.moves_of(name));
-        let moved_to = newer.max_by_key(|moved| moved.moves).and_then(|moved| parse(&moved.address));
-        Target { name: name.to_owned(), role, address: moved_to.unwrap_or(address) }
-    });
-    let mut targets: Vec<Target> = listed.collect();
+pub fn retarget(probes: &mut Vec<Probe>, config: &ClusterConfig) {
+    let mut config = config.clone();
+    for group in probes.iter().filter_map(Probe::broadcast) {
+        follow_moves(&mut config, &group.moved);
+    }
     for role in Role::GROUPS {
-        for member in members(probes, role) {
-            if !member.name.is_empty() && targets.iter().all(|target| target.name != member.name) {
-                let target = |address| Target { name: member.name.clone(), role, address };
-                targets.extend(parse(&member.address).map(target));
-            }
-        }
+        list_members(&mut config, role, members(probes, role));
     }
     let mut old = std::mem::take(probes);
-    probes.extend(targets.into_iter().map(
-        |target| match old.iter().position(|probe| probe.target == target) {
-            Some(at) => old.swap_remove(at),
-            None => Probe::new(target),
-        },
-    ));
+    for target in Target::all(&config) {
+        let known = old.iter().position(|probe| probe.target == target);
+        probes.push(known.map_or_else(|| Probe::new(target), |at| old.swap_remove(at)));
+    }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::StatusCode;
+use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
@@ -14,13 +15,13 @@ use axum::{Json, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::actions::{Action, Actions};
 use crate::assets;
 use crate::board::{Board, Cursor};
-use crate::guard::Guard;
 
 /// Further connections wait in the backlog.
 const CONNECTIONS_MAX: usize = 128;
@@ -87,5 +88,44 @@ async fn act(State(actions): State<Option<Arc<Actions>>>, Json(action): Json<Act
         Ok(Ok(())) => StatusCode::NO_CONTENT.into_response(),
         Ok(Err(error)) => (StatusCode::CONFLICT, format!("{error:#}")).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}
+
+/// Keeps other web sites and other users out: Host against DNS rebinding, Origin against cross-site
+/// requests, and a bearer token for everything but reads.
+pub struct Guard {
+    port: u16,
+    token: String,
+}
+
+impl Guard {
+    pub fn new(port: u16) -> Self {
+        // The thread's generator is a CSPRNG, seeded by the operating system.
+        Guard { port, token: format!("{:032x}", rand::random::<u128>()) }
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}/?token={}", self.port, self.token)
+    }
+
+    fn check(&self, request: &Request) -> Result<(), (StatusCode, &'static str)> {
+        let header = |name| request.headers().get(name).map(|value| value.to_str().unwrap_or_default());
+        let host = header(HOST).unwrap_or_default();
+        let (name, port) = host.split_once(':').unwrap_or((host, "80"));
+        if !matches!(name, "127.0.0.1" | "localhost") || port.parse() != Ok(self.port) {
+            return Err((
+                StatusCode::FORBIDDEN,
+                "Host must be 127.0.0.1 or localhost, with the console's port",
+            ));
+        }
+        if header(ORIGIN).is_some_and(|origin| origin.strip_prefix("http://") != Some(host)) {
+            return Err((StatusCode::FORBIDDEN, "cross-origin requests are not allowed"));
+        }
+        let token = header(AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        if is_read || token.as_bytes().ct_eq(self.token.as_bytes()).into() {
+            return Ok(());
+        }
+        Err((StatusCode::UNAUTHORIZED, "the token is missing or outdated: open the URL that agora printed"))
     }
 }

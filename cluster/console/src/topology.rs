@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use serde::Serialize;
 
 use crate::backend::Life;
@@ -60,7 +61,7 @@ pub struct Outage {
 }
 
 impl Topology {
-    pub fn of(probes: &[Probe], file: &ClusterFile) -> Self {
+    pub fn of(probes: &[Probe], config: &ClusterConfig) -> Self {
         let roles = [Role::Product, Role::Customer, Role::Buyer, Role::Seller, Role::Financial];
         let outages: Vec<Outage> = roles.into_iter().filter_map(|role| outage(probes, role)).collect();
         // A deposed leader may not know it yet, so trust only live nodes of a group with a quorum.
@@ -71,7 +72,7 @@ impl Topology {
         let (term, leader) = term_and_leader(&group(Role::Product));
         let (_, ledger_leader) = term_and_leader(&group(Role::Financial));
         Topology {
-            processes: probes.iter().map(|probe| process(probe, probes, file)).collect(),
+            processes: probes.iter().map(|probe| process(probe, probes, config)).collect(),
             term,
             leader,
             ledger_leader,
@@ -99,7 +100,7 @@ fn term_and_leader(nodes: &[&Probe]) -> (Option<u64>, Option<String>) {
     (term, nodes.iter().find(|node| leads(node)).map(|node| node.target.name.clone()))
 }
 
-fn process(probe: &Probe, all: &[Probe], file: &ClusterFile) -> Process {
+fn process(probe: &Probe, all: &[Probe], config: &ClusterConfig) -> Process {
     let (target, applied) = (&probe.target, probe.status().map(|status| status.applied));
     let committed =
         |peer: &Probe| peer.raft().map(|it| it.committed).or(peer.broadcast().map(|it| it.committed));
@@ -109,8 +110,8 @@ fn process(probe: &Probe, all: &[Probe], file: &ClusterFile) -> Process {
         role: target.role,
         state: probe.state(),
         address: match target.role {
-            Role::Buyer | Role::Seller => file.url(target.address),
-            _ => target.host_port().to_string(),
+            Role::Buyer | Role::Seller => config.url(&target.address),
+            _ => target.address.to_string(),
         },
         pid: if let Some(Life::Running(pid)) = probe.life { Some(pid) } else { None },
         local: probe.life.is_some(),
@@ -220,7 +221,7 @@ mod tests {
     }
 
     fn topology(probes: &[Probe]) -> Topology {
-        Topology::of(probes, &agora_process::standard_cluster("data".into(), || ([127, 0, 0, 1], 1).into()))
+        Topology::of(probes, &ClusterConfig::standard("data".into(), || ([127, 0, 0, 1], 1).into()))
     }
 
     #[test]
