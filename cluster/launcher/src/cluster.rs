@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agora_admin::internal::{listeners, reported};
 use agora_admin::{Alias, Checksums, ClusterError, Endpoints, Prober, addresses};
 use agora_net::HostPort;
-use agora_process::{ClusterFile, FreePorts};
+use agora_process::FreePorts;
+use agora_process::internal::ClusterConfig;
 use nix::sys::signal::Signal;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::logs;
@@ -26,6 +29,9 @@ pub const GRACE: Duration = Duration::from_secs(20);
 /// How long an alias may stay unresolved, during an election or while nodes are slow to answer.
 const ALIAS_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Shorter than the failure timeout, so that the victim is slow without looking dead.
+const STARVED_STOP: Duration = Duration::from_millis(190);
+const STARVED_RUN: Duration = Duration::from_millis(10);
 
 /// A cluster that this program started. Cheap to clone.
 ///
@@ -39,8 +45,10 @@ pub struct Cluster {
 #[derive(Debug)]
 pub(crate) struct Inner {
     /// Changes with the membership, as does `processes`.
-    pub file: RwLock<Arc<ClusterFile>>,
+    pub config: RwLock<Arc<ClusterConfig>>,
     pub logs: PathBuf,
+    /// The executable of all children.
+    pub program: PathBuf,
     pub processes: RwLock<Vec<Arc<Process>>>,
     /// Notified when `processes` changes.
     pub changes: watch::Sender<()>,
@@ -63,9 +71,10 @@ pub(crate) struct Inner {
 }
 
 impl Cluster {
-    /// The cluster file, as the processes read it.
-    pub fn file(&self) -> Arc<ClusterFile> {
-        Arc::clone(&self.inner.file.read())
+    /// The configuration, as the processes read it.
+    #[doc(hidden)]
+    pub fn config(&self) -> Arc<ClusterConfig> {
+        Arc::clone(&self.inner.config.read())
     }
 
     /// The directory with each process's log file.
@@ -75,7 +84,7 @@ impl Cluster {
 
     /// The addresses for clients and tools.
     pub fn endpoints(&self) -> Endpoints {
-        Endpoints::of(&self.file())
+        Endpoints::for_cluster(&self.config())
     }
 
     /// Sends SIGKILL and waits for the exit. Returns the process's name, which differs from `name` for an
@@ -157,6 +166,25 @@ impl Cluster {
         Ok(process.spec.name.clone())
     }
 
+    /// Lets a process run for 10 ms in every 200 until `during` completes, or until the process exits.
+    /// Cancelling the call may leave it paused. It uses SIGSTOP and SIGCONT, which need neither root nor cgroups.
+    ///
+    /// # Errors
+    /// There is no such process.
+    pub async fn starve<T>(&self, name: &str, during: impl Future<Output = T>) -> Result<T, ClusterError> {
+        let (process, mut during) = (self.find(name).await?, pin!(during));
+        while process.signal(Signal::SIGSTOP).await.is_ok() {
+            let done = timeout(STARVED_STOP, &mut during).await;
+            // Fails only if it has exited.
+            process.resume().await.ok();
+            if let Ok(output) = done {
+                return Ok(output);
+            }
+            sleep(STARVED_RUN).await;
+        }
+        Ok(during.await)
+    }
+
     /// Restarts a process, stopping it gracefully if it is running. An alias means the process last paused or
     /// killed under it, if that is still paused or down, and otherwise the current holder of the role.
     ///
@@ -173,12 +201,8 @@ impl Cluster {
         // It may have been moved, removed or started meanwhile.
         let process = self.named(&process.spec.name)?;
         if process.life().pid().is_none() {
-            addresses::check_free(addresses::listeners(
-                &self.file(),
-                &process.spec.name,
-                &process.spec.address,
-            ))
-            .await?;
+            addresses::check_free(listeners(&self.config(), &process.spec.name, &process.spec.address))
+                .await?;
             process.start().await?;
         }
         Ok(process.spec.name.clone())
@@ -202,10 +226,10 @@ impl Cluster {
         };
         let until = Instant::now() + ALIAS_TIMEOUT;
         loop {
-            let status = self.status(Checksums::Skip).await;
-            let resolved = alias.resolve(&status);
+            let status = self.probe(Checksums::Skip).await;
+            let resolved = status.resolve(alias);
             let is_over = Instant::now() >= until || self.inner.stop.is_cancelled();
-            if resolved.is_ok() || is_over || !alias.can_be_filled(&status) {
+            if resolved.is_ok() || is_over || !status.can_fill(alias) {
                 return resolved;
             }
             sleep(POLL_INTERVAL).await;
@@ -261,6 +285,11 @@ impl Cluster {
         self.inner.processes.read().clone()
     }
 
+    /// A local or remote process.
+    pub(crate) fn process(&self, name: &str) -> Option<Arc<Process>> {
+        self.inner.processes.read().iter().find(|process| process.spec.name == name).cloned()
+    }
+
     pub(crate) fn local(&self) -> Vec<Arc<Process>> {
         let mut local = self.processes();
         local.retain(|process| process.spec.place == Place::Here);
@@ -297,7 +326,7 @@ impl Cluster {
         if process.spec.place == Place::Here {
             return Ok(Arc::clone(process));
         }
-        Err(ClusterError::Elsewhere { name: name.into(), address: process.spec.address.intern()? })
+        Err(ClusterError::Elsewhere { name: name.into(), address: reported(&process.spec.address)? })
     }
 
     pub(crate) async fn find(&self, name: &str) -> Result<Arc<Process>, ClusterError> {

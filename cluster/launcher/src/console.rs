@@ -1,16 +1,35 @@
 //! The console's buttons: faults, wipes and audits.
 
+use std::process::Stdio;
 use std::time::Duration;
 
-use agora_backup::{Audit, Books};
 use agora_console::{Finding, Launcher, Life, Signal};
-use anyhow::Context;
+use anyhow::{Context, bail};
 use async_trait::async_trait;
+use serde::Deserialize;
+use tokio::process::Command;
 
 use crate::cluster::Cluster;
 
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
-const AUDIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The name under which the cluster's executable runs an audit. That needs the servers' storage formats, so it is a
+/// child process as they are.
+pub const AUDIT_PROGRAM: &str = "agora-audit";
+
+/// What the console shows of the output of `audit --json`.
+#[derive(Deserialize)]
+struct Audit {
+    balanced: bool,
+    purchases: u64,
+    units_sold: u64,
+    mismatches: Vec<Mismatch>,
+}
+
+#[derive(Deserialize)]
+struct Mismatch {
+    kind: String,
+    detail: String,
+}
 
 #[async_trait]
 impl Launcher for Cluster {
@@ -37,7 +56,7 @@ impl Launcher for Cluster {
     async fn wipe(&self, name: &str) -> anyhow::Result<()> {
         self.replace_node(name, REJOIN_TIMEOUT).await?;
         // Also deletes the leftovers of wipes that timed out.
-        let (data, prefix) = (self.file().data.clone(), format!("{name}.replaced-"));
+        let (data, prefix) = (self.config().data.clone(), format!("{name}.replaced-"));
         let mut entries = tokio::fs::read_dir(data).await?;
         while let Some(entry) = entries.next_entry().await? {
             if entry.file_name().to_string_lossy().starts_with(&prefix) {
@@ -48,16 +67,22 @@ impl Launcher for Cluster {
     }
 
     async fn audit(&self) -> anyhow::Result<Finding> {
-        let (file, runtime) = (self.file(), tokio::runtime::Handle::current());
-        let audit = tokio::task::spawn_blocking(move || {
-            let mut cut = runtime.block_on(agora_backup::snapshot(&file, AUDIT_TIMEOUT))?;
-            anyhow::Ok(Books::read(&mut cut)?.audit())
-        });
-        let Audit { balanced, purchases, units_sold, mismatches, .. } = audit.await??;
+        let mut command = Command::new(&self.inner.program);
+        command.arg0(AUDIT_PROGRAM).args(["audit", "--json", "--timeout", "10s", "--config"]);
+        command.arg(self.config().data.join("cluster.toml")).stdin(Stdio::null());
+        let output = command.output().await.context("can't start the audit")?;
+        // A mismatch and a failure have the same exit code, so only the report tells them apart.
+        let Ok(Audit { balanced, purchases, units_sold, mismatches }) =
+            serde_json::from_slice(&output.stdout)
+        else {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let why = errors.lines().find_map(|line| line.strip_prefix("error: "));
+            bail!("{}", why.with_context(|| format!("the audit failed ({})", output.status))?);
+        };
         let (headline, detail) = match mismatches.first() {
             None => ("The books balance", format!("{purchases} purchases, {units_sold} units sold")),
-            Some(first) => {
-                ("The books do not balance", format!("mismatch 1 of {}: {first}", mismatches.len()))
+            Some(Mismatch { kind, detail }) => {
+                ("The books do not balance", format!("mismatch 1 of {}: {kind}: {detail}", mismatches.len()))
             }
         };
         Ok(Finding { passed: balanced, headline: headline.into(), detail })

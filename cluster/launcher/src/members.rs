@@ -9,13 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::membership::{PROPOSAL_TIMEOUT, check_changeable};
-use agora_admin::{
-    ClusterError, NewNode, addresses, membership, new_node, set_aside, without_node, write_file,
-};
+use agora_admin::internal::{Group, NewNode, find_member, new_node, reported, write_file};
+use agora_admin::membership::check_changeable;
+use agora_admin::{ClusterError, addresses, set_aside};
 use agora_net::HostPort;
-use agora_process::{ClusterFile, DATABASE_NODES_MAX, Endpoint, Role};
-use agora_proto::database::{ChangeSeatRequest, RaftMember};
+use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_process::{DATABASE_NODES_MAX, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, GRACE};
@@ -25,8 +24,6 @@ use crate::run_directory::run_directory;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for undoing an addition whose outcome is unknown.
-const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many ports above the last node's are tried.
 const PORTS_TRIED: u16 = 200;
 
@@ -67,8 +64,8 @@ impl Cluster {
         check_changeable(role)?;
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
         let until = Instant::now() + within;
-        let file = self.file();
-        let known = self.known_members(role).await;
+        let (config, group) = (self.config(), self.group(role));
+        let known = group.known_members().await;
         // The nodes may not report one that this launcher has only just added.
         let added_here: Vec<_> =
             self.processes().into_iter().filter(|it| it.spec.join_config.is_some()).collect();
@@ -76,39 +73,43 @@ impl Cluster {
             let mut added = known.iter().map(|it| &it.name).chain(added_here.iter().map(|it| &it.spec.name));
             !known.is_empty() && added.all(|name| *name != node.name)
         };
-        let mut listed =
-            file.members(role).into_iter().filter(|(_, node)| address.is_none() && is_waiting(node));
-        if let Some((member_id, node)) =
-            listed.find(|(_, node)| name.as_ref().is_none_or(|name| *name == node.name))
-        {
-            return self.add_listed(role, member_id, node, within).await;
+        let is_requested =
+            |node: &Endpoint| address.is_none() && name.as_ref().is_none_or(|it| *it == node.name);
+        let listed =
+            config.members(role).into_iter().find(|(_, node)| is_requested(node) && is_waiting(node));
+        if let Some((member_id, node)) = listed {
+            // The file lists it already, so a launcher runs it.
+            group.add(member_id, node).await?;
+            if let Some(process) = self.process(&node.name) {
+                self.wait_caught_up(&process, within).await?;
+            }
+            return Ok(node.name.clone());
         }
-        let count = file.endpoints(role).len();
+        let count = config.endpoints(role).len();
         if count >= DATABASE_NODES_MAX {
             return Err(ClusterError::GroupFull { role, count });
         }
-        let address = address.map_or_else(|| next_address(&file, role), Ok)?;
-        let NewNode { name, member_id, file: updated, .. } = new_node(&file, role, &known, name, &address)?;
+        let address = address.map_or_else(|| next_address(&config, role), Ok)?;
+        let NewNode { name, member_id, config: updated } = new_node(&config, role, &known, name, &address);
         updated.validate()?;
         addresses::check_free([(name.as_str(), address.clone())].into_iter()).await?;
-        agora_admin::certificates::provide(&updated, &name, None)?;
-        let join_config = run_directory(&file.data).join(format!("{name}.joining.toml"));
+        agora_admin::internal::provide(&updated, &name, None)?;
+        let join_config = run_directory(&config.data).join(format!("{name}.joining.toml"));
         write_file(&updated, &join_config)?;
         // After an interrupted attempt, the group may need this data for a quorum.
         let may_be_member = known.is_empty() || known.iter().any(|member| member.name == name);
-        let keeps_its_data = may_be_member && file.data_of(&name).exists();
+        let keeps_its_data = may_be_member && config.data_of(&name).exists();
         if !keeps_its_data {
-            set_aside(&file.data_of(&name), "replaced")?;
+            set_aside(&config.data_of(&name), "replaced")?;
         }
-        let process = Arc::new(Process::new(
-            self.spec_of_new(&file, role, &name, address, &join_config)?,
-            self.inner.closed.clone(),
-        ));
+        let node = Endpoint::new(&name, address);
+        let spec = self.spec_of_new(role, &node, &join_config)?;
+        let process = Arc::new(Process::new(spec, self.inner.closed.clone()));
         self.include(&process);
         let joined = async {
             process.start().await?;
             self.wait_listening(&process).await?;
-            self.propose_addition(&process, member_id).await
+            group.add_or_undo(member_id, &node).await
         };
         if let Err(error) = joined.await {
             self.discard(&process, keeps_its_data).await;
@@ -117,7 +118,7 @@ impl Cluster {
         }
         if let Err(why) = self.write(updated.clone()) {
             // It is a running member, so later operations must see it.
-            *self.inner.file.write() = Arc::new(updated);
+            *self.inner.config.write() = Arc::new(updated);
             return Err(ClusterError::NotWrittenDown { name, why: Box::new(why) });
         }
         let waited = until.saturating_duration_since(Instant::now());
@@ -129,21 +130,6 @@ impl Cluster {
         }
     }
 
-    /// Adds a node that the cluster file lists already, and that a launcher therefore runs.
-    async fn add_listed(
-        &self,
-        role: Role,
-        id: usize,
-        node: Endpoint,
-        within: Duration,
-    ) -> Result<String, ClusterError> {
-        self.propose(role, membership::addition(id, &node.name, &node.host_port()), PROPOSAL_TIMEOUT).await?;
-        if let Some(process) = self.processes().iter().find(|process| process.spec.name == node.name) {
-            self.wait_caught_up(process, within).await?;
-        }
-        Ok(node.name)
-    }
-
     /// Removes a live or dead node from its group. A local node is then stopped, and its data
     /// directory set aside.
     ///
@@ -152,9 +138,9 @@ impl Cluster {
     /// in time.
     pub async fn remove_node(&self, name: &str) -> Result<Removed, ClusterError> {
         let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
-        let file = self.file();
+        let config = self.config();
         // A member may be missing from every remaining cluster file.
-        let find = async |name: &str| membership::find_member(&self.inner.prober, &file, name).await;
+        let find = async |name: &str| find_member(&self.inner.prober, &config, name).await;
         let (name, member) = match find(name).await {
             Some(member) => (name.to_owned(), Some(member)),
             None => {
@@ -163,17 +149,13 @@ impl Cluster {
             }
         };
         let Some((role, member_id)) = member else { return Err(ClusterError::NotADatabase { name }) };
-        check_changeable(role)?;
-        let request = membership::removal(member_id, &name);
-        self.propose(role, request, PROPOSAL_TIMEOUT).await?;
-        self.write(without_node(&file, role, &name, member_id))?;
+        self.write(self.group(role).remove(member_id, &name).await?)?;
         let _start_guard = self.inner.setting_aside.lock().await;
-        let process = self.processes().into_iter().find(|process| process.spec.name == name);
-        let left_to_do = match process.filter(|process| process.spec.place == Place::Here) {
+        let left_to_do = match self.process(&name).filter(|process| process.spec.place == Place::Here) {
             Some(process) => {
                 // It stays in the process table until it exits, so that a concurrent `stop` covers it.
                 process.end(GRACE).await?;
-                set_aside(&file.data_of(&name), "removed")
+                set_aside(&config.data_of(&name), "removed")
                     .err()
                     .map(|why| format!("it is stopped, but {why}"))
             }
@@ -185,21 +167,6 @@ impl Cluster {
         Ok(Removed { name, left_to_do })
     }
 
-    /// Proposes the addition, and tries to undo it if the outcome is unknown.
-    async fn propose_addition(&self, process: &Process, member_id: usize) -> Result<(), ClusterError> {
-        let Spec { name, role, address, .. } = &process.spec;
-        let request = membership::addition(member_id, name, address);
-        let proposed = self.propose(*role, request.clone(), PROPOSAL_TIMEOUT).await;
-        // Never undo a refusal: the member id may belong to another node.
-        if let Err(ClusterError::Undecided { .. }) = &proposed {
-            let request = ChangeSeatRequest { remove: true, ..request };
-            if let Err(error) = self.propose(*role, request, UNDO_TIMEOUT).await {
-                tracing::warn!(%error, "a node that was not added may be left in the group as a learner");
-            }
-        }
-        proposed
-    }
-
     /// Stops a node that could not be added.
     async fn discard(&self, process: &Process, keeps_its_data: bool) {
         let name = &process.spec.name;
@@ -208,35 +175,27 @@ impl Cluster {
             tracing::error!(%error, "could not stop the node");
         }
         self.exclude(name);
-        if !keeps_its_data && let Err(error) = set_aside(&self.file().data_of(name), "not-added") {
+        if !keeps_its_data && let Err(error) = set_aside(&self.config().data_of(name), "not-added") {
             tracing::error!(%error, "could not set the node's data aside");
         }
     }
 
-    /// The members that any node of a group reports. Other launchers may have changed them.
-    pub(crate) async fn known_members(&self, role: Role) -> Vec<RaftMember> {
-        membership::known_members(&self.inner.prober, &self.file(), role).await
+    /// One of the cluster's groups. Of its nodes, only the local ones can be known to be stopped.
+    pub(crate) fn group(&self, role: Role) -> Group<'_> {
+        let is_stopped = |name: &str| self.named(name).is_ok_and(|it| !matches!(it.life(), Life::Up { .. }));
+        Group { prober: &self.inner.prober, config: self.config(), role, is_stopped: Box::new(is_stopped) }
     }
 
-    fn spec_of_new(
-        &self,
-        file: &ClusterFile,
-        role: Role,
-        name: &str,
-        address: HostPort,
-        join_config: &Path,
-    ) -> Result<Spec, ClusterError> {
+    fn spec_of_new(&self, role: Role, node: &Endpoint, join_config: &Path) -> Result<Spec, ClusterError> {
         let one = self.local().into_iter().next().ok_or(ClusterError::NothingLocal)?;
         Ok(Spec {
-            name: name.to_owned(),
+            name: node.name.clone(),
             role,
-            address,
-            program: one.spec.program.clone(),
-            config: file.data.join("cluster.toml"),
+            address: node.address.clone(),
+            config: self.config().data.join("cluster.toml"),
             join_config: Some(join_config.to_owned()),
-            log: self.logs().join(format!("{name}.log")),
-            cores: one.spec.cores.clone(),
-            place: Place::Here,
+            log: self.logs().join(format!("{}.log", node.name)),
+            ..one.spec.clone()
         })
     }
 
@@ -259,27 +218,10 @@ impl Cluster {
         }
     }
 
-    /// Proposes a change through the nodes that may be running.
-    async fn propose(
-        &self,
-        role: Role,
-        request: ChangeSeatRequest,
-        within: Duration,
-    ) -> Result<(), ClusterError> {
-        let running = || {
-            let runs = |node: &Process| {
-                matches!(node.life(), Life::Up { .. }) || node.spec.place == Place::Elsewhere
-            };
-            let nodes = self.processes().into_iter().filter(|node| node.spec.role == role && runs(node));
-            nodes.map(|node| (node.spec.name.clone(), node.spec.address.clone())).collect()
-        };
-        membership::propose(&self.inner.prober, role, running, request, within).await
-    }
-
     /// Persists a new cluster file and makes it current.
-    pub(crate) fn write(&self, file: ClusterFile) -> Result<(), ClusterError> {
-        write_file(&file, &file.data.join("cluster.toml"))?;
-        *self.inner.file.write() = Arc::new(file);
+    pub(crate) fn write(&self, config: ClusterConfig) -> Result<(), ClusterError> {
+        write_file(&config, &config.data.join("cluster.toml"))?;
+        *self.inner.config.write() = Arc::new(config);
         // A node prefers its temporary join file while that exists, and would miss this change.
         for joined_with in self.processes().iter().filter_map(|process| process.spec.join_config.as_ref()) {
             std::fs::remove_file(joined_with).ok();
@@ -289,21 +231,22 @@ impl Cluster {
 }
 
 /// The first free port above the group's last node on this machine, or else above its last node anywhere.
-fn next_address(file: &ClusterFile, role: Role) -> Result<HostPort, ClusterError> {
-    let nodes = file.endpoints(role);
-    let local = nodes.iter().map(Endpoint::host_port).filter(addresses::is_local);
+fn next_address(config: &ClusterConfig, role: Role) -> Result<HostPort, ClusterError> {
+    let nodes = config.endpoints(role);
+    let local = nodes.iter().map(|node| node.address.clone()).filter(addresses::is_local);
     let beside_another_process = || {
-        let (.., host) = file.host_ports().find(|(.., address)| addresses::is_local(address))?;
-        Some(host.with_port(nodes.iter().map(|node| node.host_port().port()).max()?))
+        let (.., host) = config.processes().find(|(.., address)| addresses::is_local(address))?;
+        Some(host.with_port(nodes.iter().map(|node| node.address.port()).max()?))
     };
     let last =
         local.max_by_key(HostPort::port).or_else(beside_another_process).ok_or(ClusterError::NothingLocal)?;
-    let taken = |address: &HostPort| file.host_ports().any(|(_, _, other)| other == *address);
+    let taken = |address: &HostPort| config.processes().any(|(_, _, other)| other == address);
     let candidates = (1..=PORTS_TRIED).filter_map(|more| last.port().checked_add(more));
-    candidates
-        .map(|port| last.with_port(port))
-        .find(|address| !taken(address) && addresses::try_bind(address).is_ok())
-        .ok_or(ClusterError::NoPortAbove { address: last.intern()?, tried: PORTS_TRIED })
+    match candidates.map(|port| last.with_port(port)).find(|at| !taken(at) && addresses::try_bind(at).is_ok())
+    {
+        Some(free) => Ok(free),
+        None => Err(ClusterError::NoPortAbove { address: reported(&last)?, tried: PORTS_TRIED }),
+    }
 }
 
 #[cfg(test)]
@@ -313,12 +256,12 @@ mod tests {
     #[test]
     fn the_next_address_is_a_free_one_above_those_of_the_others() {
         // Claimed, so that no other test uses these ports.
-        let (file, _claim) = addresses::standard_on_free_ports("data".into()).unwrap();
-        let last = file.processes().map(|(_, _, address)| address).max().unwrap();
+        let (config, _claim) = agora_admin::internal::standard_on_free_ports("data".into()).unwrap();
+        let last = config.processes().map(|(_, _, address)| address.socket_addr().unwrap()).max().unwrap();
         let _held = std::net::TcpListener::bind((last.ip(), last.port() + 1));
-        assert!(next_address(&file, Role::Product).unwrap().port() >= last.port() + 2);
-        let mut file = file;
-        file.financial.address = ([192, 0, 2, 1], last.port()).into();
-        assert!(next_address(&file, Role::Financial).unwrap().is_loopback());
+        assert!(next_address(&config, Role::Product).unwrap().port() >= last.port() + 2);
+        let mut config = config;
+        config.financial.members[0].address = ([192, 0, 2, 1], last.port()).into();
+        assert!(next_address(&config, Role::Financial).unwrap().is_loopback());
     }
 }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_admin::internal::{reported, shown};
 use agora_admin::membership::VOTERS_MIN;
 use agora_admin::{ClusterError, addresses};
 use agora_net::HostPort;
@@ -61,10 +62,10 @@ impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Moved::Here { name, address } => {
-                write!(f, "{name}: moved to {} and rejoined", HostPort::from(*address))
+                write!(f, "{name}: moved to {} and rejoined", shown(*address))
             }
             Moved::ToBeStarted { name, address, file } => {
-                let (address, file) = (HostPort::from(*address), file.display());
+                let (address, file) = (shown(*address), file.display());
                 write!(
                     f,
                     "{name}: stopped here and assigned to {address} in {file}. Copy this file to that \
@@ -73,7 +74,7 @@ impl fmt::Display for Moved {
                 )
             }
             Moved::Anew { old, new, address, left_to_do } => {
-                let address = HostPort::from(*address);
+                let address = shown(*address);
                 write!(f, "{new}: added as a voter at {address}, replacing {old}, which was removed")?;
                 left_to_do.iter().try_for_each(|left| write!(f, "; {left}"))
             }
@@ -82,9 +83,9 @@ impl fmt::Display for Moved {
 }
 
 impl Cluster {
-    /// Moves a database node to `address`.
+    /// Moves a database node to another address.
     ///
-    /// A customer node keeps its name, and is stopped if it runs here. If `address` is local, it starts there
+    /// A customer node keeps its name, and is stopped if it runs here. If `to` is local, it starts there
     /// with an empty directory, and the call waits until it has rejoined. A member of a Raft group is replaced by a new
     /// one.
     ///
@@ -92,42 +93,15 @@ impl Cluster {
     /// - It is not a database node, the address is taken, it still runs elsewhere, or its group has no quorum
     ///   without it; it then keeps its data.
     /// - It can't be started, or does not rejoin in time.
-    pub async fn move_node(
-        &self,
-        name: &str,
-        address: SocketAddr,
-        within: Duration,
-    ) -> Result<Moved, ClusterError> {
-        self.relocate(name, &address.into(), within).await
-    }
-
-    pub(crate) async fn relocate(
-        &self,
-        name: &str,
-        to: &HostPort,
-        within: Duration,
-    ) -> Result<Moved, ClusterError> {
+    #[doc(hidden)]
+    pub async fn relocate(&self, name: &str, to: &HostPort, within: Duration) -> Result<Moved, ClusterError> {
         let name = self.known_name(name).await?;
-        // For the errors only.
-        let address = to.intern()?;
-        if !to.is_dialable() {
-            return Err(ClusterError::NoAddress { address });
-        }
-        let file = self.file();
-        let role = file.processes().find(|(_, other, _)| *other == name).map(|(role, ..)| role);
+        let config = self.config();
+        let role = config.processes().find(|(_, other, _)| *other == name).map(|(role, ..)| role);
         let Some(role) = role.filter(|role| role.is_group()) else {
             return Err(ClusterError::NotADatabase { name });
         };
-        match file.host_ports().find(|(.., other)| other == to) {
-            Some((_, other, _)) if other == name => return Err(ClusterError::AlreadyThere { name, address }),
-            Some((theirs, other, _)) if theirs == role && role != Role::Customer => {
-                return Err(ClusterError::AddressOfPeer { name, address, other: other.to_owned() });
-            }
-            Some((_, other, _)) => {
-                return Err(ClusterError::AddressOfAnother { name, address, other: other.to_owned() });
-            }
-            None => {}
-        }
+        self.group(role).check_destination(&name, to)?;
         match role {
             Role::Customer => self.move_customer_node(name, to, within).await,
             _ => self.move_raft_node(role, name, to, within).await,
@@ -146,18 +120,17 @@ impl Cluster {
             addresses::check_free([(name.as_str(), to.clone())].into_iter()).await?;
         }
         self.check_quorum_without(&name, Role::Customer).await?;
-        let file = self.file();
-        let moves = self.reported_move_count(&name).max(file.moves_of(&name)).saturating_add(1);
-        let address = to.intern()?;
-        let updated = file.with_moved_node(&name, address, moves);
+        let config = self.config();
+        let moves = self.reported_move_count(&name).max(config.moves_of(&name)).saturating_add(1);
+        let address = reported(to)?;
+        let updated = config.with_moved_node(&name, to, moves);
         updated.validate()?;
-        let old = self.processes().into_iter().find(|process| process.spec.name == name);
-        let Some(old) = old else { return Err(ClusterError::NotADatabase { name }) };
+        let Some(old) = self.process(&name) else { return Err(ClusterError::NotADatabase { name }) };
         if old.spec.place == Place::Elsewhere || self.moved_to(&name).is_some() {
             self.check_gone(&old).await?;
         }
         if place == Place::Here {
-            agora_admin::certificates::provide(&updated, &name, Some(&old.spec.address))?;
+            agora_admin::internal::provide(&updated, &name, Some(&old.spec.address))?;
         }
         let start_guard = self.inner.setting_aside.lock().await;
         let why = if place == Place::Here { "replaced" } else { "moved" };
@@ -169,7 +142,7 @@ impl Cluster {
         self.replace_process(&new);
         drop(start_guard);
         if place == Place::Elsewhere {
-            return Ok(Moved::ToBeStarted { name, address, file: file.data.join("cluster.toml") });
+            return Ok(Moved::ToBeStarted { name, address, file: config.data.join("cluster.toml") });
         }
         new.start().await?;
         self.wait_caught_up(&new, within).await?;
@@ -183,11 +156,11 @@ impl Cluster {
         to: &HostPort,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
-        let address = to.intern()?;
+        let address = reported(to)?;
         if !addresses::is_local(to) {
             return Err(ClusterError::NotOnThisMachine { address });
         }
-        let count = self.file().endpoints(role).len();
+        let count = self.config().endpoints(role).len();
         if count < VOTERS_MIN {
             return Err(ClusterError::TooFewToMove { name: old, count });
         }
@@ -209,7 +182,7 @@ impl Cluster {
         for _ in 0..PROBES_UNTIL_DOWN {
             match self.inner.prober.node_status(old.spec.role, &address).await {
                 Ok(status) if status.node == *name => {
-                    return Err(ClusterError::StillRuns { name: name.clone(), address: address.intern()? });
+                    return Err(ClusterError::StillRuns { name: name.clone(), address: reported(&address)? });
                 }
                 Ok(_) => return Ok(()),
                 Err(_) => {}
@@ -233,10 +206,10 @@ impl Cluster {
 
     /// Records the moves that a customer node reports, which another launcher may have made.
     pub(crate) fn record_moves(&self, moved: &[MovedMember]) {
-        let file = self.file();
+        let config = self.config();
         let mut reported_moves = self.inner.reported_moves.lock();
         for MovedMember { name, address, moves } in moved {
-            let is_known = file.customer.iter().any(|node| node.name == *name);
+            let is_known = config.customer.iter().any(|node| node.name == *name);
             let is_newer = *moves > reported_moves.get(name).map_or(0, |(moves, _)| *moves);
             if let (true, true, Ok(address)) = (is_known, is_newer, address.parse()) {
                 reported_moves.insert(name.clone(), (*moves, address));
@@ -251,7 +224,7 @@ impl Cluster {
     /// The node's new address, if it has moved since this launcher's file was written.
     pub(crate) fn moved_to(&self, name: &str) -> Option<HostPort> {
         let (moves, address) = self.inner.reported_moves.lock().get(name)?.clone();
-        (moves > self.file().moves_of(name)).then_some(address)
+        (moves > self.config().moves_of(name)).then_some(address)
     }
 
     fn address_of(&self, process: &Process) -> HostPort {
@@ -260,8 +233,8 @@ impl Cluster {
 
     /// Like `resolve_stopped`, but also accepts a remote process, whose machine may be lost.
     pub(crate) async fn known_name(&self, name: &str) -> Result<String, ClusterError> {
-        let file = self.file();
-        match file.processes().find(|(_, other, _)| *other == name) {
+        let config = self.config();
+        match config.processes().find(|(_, other, _)| *other == name) {
             Some((_, name, _)) => Ok(name.to_owned()),
             None => self.resolve_stopped(name).await,
         }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use agora_admin::{Checksums, ClusterError, ClusterStatus, addresses, set_aside};
+use agora_admin::internal::reported;
+use agora_admin::{Checksums, ClusterError, addresses, set_aside};
 use agora_net::HostPort;
 use agora_process::Role;
-use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, GRACE};
@@ -34,15 +34,11 @@ impl Cluster {
         }
         self.check_quorum_without(&name, role).await?;
         if let Some(address) = self.moved_to(&name) {
-            return Err(ClusterError::Elsewhere { name, address: address.intern()? });
+            return Err(ClusterError::Elsewhere { name, address: reported(&address)? });
         }
         let start_guard = self.inner.setting_aside.lock().await;
-        self.end_and_set_aside(
-            &process,
-            Some(self.file().bind_address(&name, &process.spec.address)),
-            "replaced",
-        )
-        .await?;
+        let needed = self.config().bind_address(&name, &process.spec.address);
+        self.end_and_set_aside(&process, Some(needed), "replaced").await?;
         process.start().await?;
         drop(start_guard);
         self.wait_caught_up(&process, within).await?;
@@ -71,7 +67,7 @@ impl Cluster {
             if let Some(address) = needed {
                 addresses::check_free([(name.as_str(), address)].into_iter()).await?;
             }
-            set_aside(&self.file().data_of(name), why)
+            set_aside(&self.config().data_of(name), why)
         };
         let done = done.await;
         if ran && done.is_err() {
@@ -85,32 +81,11 @@ impl Cluster {
     pub(crate) async fn check_quorum_without(&self, name: &str, role: Role) -> Result<(), ClusterError> {
         let until = Instant::now() + QUORUM_TIMEOUT;
         loop {
-            let status = self.status(Checksums::Skip).await;
-            let group = status.of_role(role);
-            let ready = group.filter(|process| process.name != name && process.ready).count()
-                + self.ready_unlisted(&status, role).await;
-            let members = status.group_size(role);
-            if ready > members / 2 {
-                return Ok(());
+            let status = self.probe(Checksums::Skip).await;
+            match self.group(role).check_quorum_without(name, &status).await {
+                Err(_) if Instant::now() < until => sleep(POLL_INTERVAL).await,
+                checked => return checked,
             }
-            if Instant::now() >= until {
-                return Err(ClusterError::GroupNeedsIt { name: name.to_owned(), ready, members });
-            }
-            sleep(POLL_INTERVAL).await;
         }
-    }
-
-    /// Counts the ready members that were added through another machine's file.
-    async fn ready_unlisted(&self, status: &ClusterStatus, role: Role) -> usize {
-        let mut unlisted = status.members(role);
-        unlisted.retain(|member| status.processes.iter().all(|process| process.name != *member));
-        if unlisted.is_empty() {
-            return 0;
-        }
-        let known =
-            self.known_members(role).await.into_iter().filter(|member| unlisted.remove(member.name.as_str()));
-        let addresses: Vec<HostPort> = known.filter_map(|member| member.address.parse().ok()).collect();
-        let probes = join_all(addresses.iter().map(|address| self.inner.prober.ready(role, address)));
-        probes.await.iter().flatten().count()
     }
 }

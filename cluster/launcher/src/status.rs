@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
+use agora_admin::internal::{ClusterStatus, ProcessStatus};
+use agora_admin::{Checksums, Condition};
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
@@ -10,23 +11,25 @@ use crate::process::{Life, Place, Process, Spec, Wanted};
 
 impl Cluster {
     /// Probes all processes.
-    pub async fn status(&self, checksums: Checksums) -> ClusterStatus {
-        let (file, processes) = (self.file(), self.processes());
+    #[doc(hidden)]
+    pub async fn probe(&self, checksums: Checksums) -> ClusterStatus {
+        let (config, processes) = (self.config(), self.processes());
         let reported_moves = self.inner.reported_moves.lock().clone();
         let mut statuses = self.statuses_of(&processes, checksums).await;
         if *self.inner.reported_moves.lock() != reported_moves {
             // The probes revealed new addresses.
             statuses = self.statuses_of(&processes, checksums).await;
         }
-        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes: statuses }
+        ClusterStatus { cluster: config.cluster.clone(), data: config.data.clone(), processes: statuses }
     }
 
     /// Probes only the groups' members, which causes no quorum reads.
-    pub async fn status_of_databases(&self) -> ClusterStatus {
-        let (file, mut nodes) = (self.file(), self.processes());
+    #[doc(hidden)]
+    pub async fn probe_groups(&self) -> ClusterStatus {
+        let (config, mut nodes) = (self.config(), self.processes());
         nodes.retain(|process| process.spec.role.is_group());
         let processes = self.statuses_of(&nodes, Checksums::Skip).await;
-        ClusterStatus { cluster: file.cluster.clone(), data: file.data.clone(), processes }
+        ClusterStatus { cluster: config.cluster.clone(), data: config.data.clone(), processes }
     }
 
     async fn statuses_of(&self, processes: &[Arc<Process>], checksums: Checksums) -> Vec<ProcessStatus> {
@@ -38,12 +41,7 @@ impl Cluster {
         let life = process.life();
         // A running local process is reported even if its node has moved away.
         let moved_to = self.moved_to(name).filter(|_| life.pid().is_none());
-        let mut status = ProcessStatus::new(name, *role, ([0; 4], 0).into());
-        match moved_to.as_ref().unwrap_or(address).intern() {
-            Ok(address) => status.address = address,
-            // Still listed, so that quorum checks count it as a member.
-            Err(error) => return ProcessStatus { not_ready_because: Some(error.to_string()), ..status },
-        }
+        let mut status = ProcessStatus::new(name, *role, moved_to.as_ref().unwrap_or(address).clone());
         status.pid = life.pid();
         status.set_condition(match life {
             Life::Up { .. } => Condition::Up,
@@ -58,14 +56,14 @@ impl Cluster {
                 status.died = (wanted == Wanted::No).then(|| how.to_string());
             }
             Life::Paused { .. } => status.not_ready_because = Some("paused".into()),
-            _ if status.condition != Condition::Dead => self.probe(&mut status, checksums).await,
+            _ if status.condition != Condition::Dead => self.fill(&mut status, checksums).await,
             _ => {}
         }
         status
     }
 
-    async fn probe(&self, status: &mut ProcessStatus, checksums: Checksums) {
-        match self.inner.prober.probe(status, checksums).await {
+    async fn fill(&self, status: &mut ProcessStatus, checksums: Checksums) {
+        match self.inner.prober.fill(status, checksums).await {
             Ok(moved) => self.record_moves(&moved),
             Err(why) => status.not_ready_because = Some(why),
         }

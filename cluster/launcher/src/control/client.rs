@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use agora_admin::{Checksums, ClusterStatus};
+use agora_admin::Checksums;
+use agora_admin::internal::ClusterStatus;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-use crate::control::protocol::{Request, Response};
+use crate::control::{Request, Response};
 use crate::run_directory::{SocketPath, lock_path};
 
 const RESPONSE_BYTES_MAX: u64 = 4 << 20;

@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
-use agora_process::ClusterFile;
+use agora_admin::internal::{ClusterStatus, ProcessStatus};
+use agora_admin::{Checksums, Condition};
+use agora_process::internal::ClusterConfig;
 use tokio::time::{Instant, sleep};
 
+use crate::control::Request;
 use crate::control::client::{ControlError, call, fetch_status};
-use crate::control::protocol::Request;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -17,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// can't be stopped. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RunningCluster {
-    file: Arc<ClusterFile>,
+    config: Arc<ClusterConfig>,
 }
 
 impl RunningCluster {
@@ -27,25 +28,26 @@ impl RunningCluster {
     /// No launcher runs there, or it does not answer.
     pub async fn find(data: &Path) -> Result<Self, ControlError> {
         fetch_status(data, Checksums::Skip).await?;
-        let mut file = ClusterFile::read(&data.join("cluster.toml"))
+        let mut config = ClusterConfig::read(&data.join("cluster.toml"))
             .map_err(|error| ControlError::Refused(error.to_string()))?;
         // Use the caller's path, which may differ from the launcher's.
-        file.data = std::path::absolute(data).map_err(ControlError::Broken)?;
-        Ok(RunningCluster { file: Arc::new(file) })
+        config.data = std::path::absolute(data).map_err(ControlError::Broken)?;
+        Ok(RunningCluster { config: Arc::new(config) })
     }
 
-    /// The cluster file, as its processes read it.
-    #[must_use]
-    pub fn file(&self) -> Arc<ClusterFile> {
-        Arc::clone(&self.file)
+    /// The configuration, as its processes read it.
+    #[doc(hidden)]
+    pub fn config(&self) -> Arc<ClusterConfig> {
+        Arc::clone(&self.config)
     }
 
     /// Probes all processes.
     ///
     /// # Errors
     /// The launcher does not answer.
-    pub async fn status(&self, checksums: Checksums) -> Result<ClusterStatus, ControlError> {
-        fetch_status(&self.file.data, checksums).await
+    #[doc(hidden)]
+    pub async fn probe(&self, checksums: Checksums) -> Result<ClusterStatus, ControlError> {
+        fetch_status(&self.config.data, checksums).await
     }
 
     /// Sends SIGKILL.
@@ -95,7 +97,7 @@ impl RunningCluster {
     pub async fn wait_ready_of(&self, names: &[&str], within: Duration) -> Result<(), ControlError> {
         let deadline = Instant::now() + within;
         loop {
-            let status = self.status(Checksums::Skip).await?;
+            let status = self.probe(Checksums::Skip).await?;
             let named = status.processes.iter().filter(|process| names.contains(&process.name.as_str()));
             let late: Vec<&ProcessStatus> = named.filter(|process| !process.ready).collect();
             if late.is_empty() {
@@ -116,6 +118,6 @@ impl RunningCluster {
     }
 
     async fn send(&self, request: &Request) -> Result<(), ControlError> {
-        call(&self.file.data, request).await.map(drop)
+        call(&self.config.data, request).await.map(drop)
     }
 }

@@ -6,7 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::{Checksums, ClusterError, ClusterStatus, Condition, ProcessStatus};
+use agora_admin::internal::{ClusterStatus, ProcessStatus};
+use agora_admin::{Checksums, ClusterError, Condition};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
@@ -14,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
-use crate::control::protocol::{Request, Response};
+use crate::control::{Request, Response};
 use crate::members::Removed;
 use crate::run_directory::SocketPath;
 
@@ -51,7 +52,7 @@ impl Drop for Server {
 /// # Errors
 /// The socket can't be opened.
 pub fn serve_control(cluster: Cluster, stop: CancellationToken) -> Result<Server, ClusterError> {
-    let data = cluster.file().data.clone();
+    let data = cluster.config().data.clone();
     let socket = SocketPath::of(&data).map_err(ClusterError::io("open a socket in", &data))?;
     let path = &socket.path;
     match std::fs::remove_file(path) {
@@ -85,7 +86,7 @@ async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken)
     let mut line = String::new();
     BufReader::new(reader.take(REQUEST_BYTES_MAX)).read_line(&mut line).await?;
     let (response, end) = match serde_json::from_str(&line) {
-        Ok(Request::Stop) => (Response::Done(cluster.file().cluster.clone()), true),
+        Ok(Request::Stop) => (Response::Done(cluster.config().cluster.clone()), true),
         // Exits during shutdown must not look like failures.
         Ok(_) if stop.is_cancelled() => (Response::Stopping, false),
         Ok(request) => match execute(cluster, request).await {
@@ -111,7 +112,7 @@ async fn execute(cluster: &Cluster, request: Request) -> Response {
                 (true, None) => Checksums::Compute,
                 (true, Some((customer, product))) => Checksums::At { customer, product },
             };
-            return Response::Status(cluster.status(checksums).await);
+            return Response::Status(cluster.probe(checksums).await);
         }
         Request::Kill { name } => cluster.kill(&name).await,
         Request::Terminate { name } => cluster.terminate(&name).await,
@@ -131,7 +132,7 @@ async fn execute(cluster: &Cluster, request: Request) -> Response {
             }
             removed => removed.map(|removed| removed.name),
         },
-        Request::Stop => Ok(cluster.file().cluster.clone()),
+        Request::Stop => Ok(cluster.config().cluster.clone()),
     };
     done.map_or_else(refusal, Response::Done)
 }
@@ -142,7 +143,7 @@ fn refusal(error: ClusterError) -> Response {
 
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {
     let name = cluster.restart(name).await?;
-    let Some(why) = why_never_ready(&name, &cluster.status(Checksums::Skip).await) else {
+    let Some(why) = why_never_ready(&name, &cluster.probe(Checksums::Skip).await) else {
         cluster.wait_ready_of(&[&name], RESTART_TIMEOUT).await?;
         return Ok(Response::Done(name));
     };
