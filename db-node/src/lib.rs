@@ -10,30 +10,38 @@
 //! - `monitor`, `probes`: the group's status as metrics and health checks.
 //! - [`ledger`]: the node inside the financial service, and the migration of its earlier formats.
 //! - `member`: pairs each state machine with its protocol.
-//! - [`recovery`]: bootstraps a database from one surviving node.
-//! - [`restore`]: bootstraps a database from a backup.
+//! - `data`: opens a node's data directory.
+//! - `bootstrap`: a new database from a backup, or from one surviving node.
 //! - [`service`]: the gRPC services.
 
 mod access;
 mod args;
+mod bootstrap;
+mod compat;
 mod connections;
+mod data;
 mod disk_space;
 pub mod ledger;
 mod member;
 mod monitor;
 mod node;
 mod probes;
-pub mod recovery;
-pub mod restore;
 pub mod service;
 mod task;
-mod working_copy;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use args::Args;
+pub use compat::{recovery, restore};
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::bootstrap::{recover, restore_customer, restore_product};
+    pub use crate::ledger::node::{restore_ledger, start_ledger};
+}
 
 /// Runs a database node until shutdown. `args` is the command line, starting with the program's name.
 ///

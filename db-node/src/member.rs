@@ -10,7 +10,7 @@ use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_ledger::Ledger;
 use agora_machine::CLUSTER_VERSION;
 use agora_net::Dialer;
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
 use agora_storage::Directory;
 use anyhow::Context;
@@ -28,24 +28,24 @@ pub(crate) enum Running {
 /// Starts the member and mounts its peer service.
 pub(crate) async fn start(
     kind: Kind,
-    file: &ClusterFile,
+    config: &ClusterConfig,
     me: usize,
     directory: Directory,
     dialer: Dialer,
     routes: &mut RoutesBuilder,
 ) -> anyhow::Result<(GroupHandle, Running)> {
-    let (cluster, calls_max) = (file.cluster.clone(), file.admission.node_calls);
-    let members = members(kind, file);
+    let (cluster, calls_max) = (config.cluster.clone(), config.admission.node_calls);
+    let members = members(kind, config);
     let reporter = Reporter {
         member: me as u64,
-        max_version: file.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
-        dedup_budget_bytes: u64::from(file.admission.dedup_mebibytes) << 20,
+        max_version: config.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
+        dedup_budget_bytes: u64::from(config.admission.dedup_mebibytes) << 20,
     };
     let path = directory.path().to_owned();
-    let peers = PeerOptions { timing: timing(file), dialer };
+    let peers = PeerOptions { timing: timing(config), dialer };
     let (group, running) = match kind {
         Kind::Customer => {
-            let (faults, bounds, moves) = (faults(file), bounds(file), moves(file));
+            let (faults, bounds, moves) = (faults(config), bounds(config), moves(config));
             let (ids, members): (Vec<usize>, _) = members.into_iter().unzip();
             let me = ids.partition_point(|id| *id < me);
             let options =
@@ -66,7 +66,7 @@ pub(crate) async fn start(
     task::spawn(disk_space::watch(
         path,
         group.clone(),
-        disk_space::budget_limit(&file.admission),
+        disk_space::budget_limit(&config.admission),
         disk_budget,
     ));
     task::spawn(reporter.run_with_disk_budget(group.clone(), reported));
@@ -84,46 +84,49 @@ pub(crate) fn machine(kind: Kind) -> MachineKind {
 }
 
 /// The group's members in the cluster file, by member id.
-pub(crate) fn members(kind: Kind, file: &ClusterFile) -> raft::Seats {
-    file.members(kind.role()).into_iter().map(|(id, member)| (id, (member.name, member.address))).collect()
+pub(crate) fn members(kind: Kind, config: &ClusterConfig) -> raft::Seats {
+    let members = config.members(kind.role()).into_iter();
+    members
+        .map(|(id, member)| (id, (member.name.clone(), agora_net::Address::of(&member.address).0)))
+        .collect()
 }
 
 /// The member id of the node with this name.
-pub(crate) fn id_of(kind: Kind, file: &ClusterFile, name: &str) -> anyhow::Result<usize> {
-    file.find(kind.role(), name)?;
-    let id = file.members(kind.role()).into_iter().find(|(_, member)| member.name == name);
+pub(crate) fn id_of(kind: Kind, config: &ClusterConfig, name: &str) -> anyhow::Result<usize> {
+    config.find(kind.role(), name)?;
+    let id = config.members(kind.role()).into_iter().find(|(_, member)| member.name == name);
     id.map(|(id, _)| id).context("the cluster file gives this node no member id")
 }
 
 /// The number of address changes of each customer node, by member id.
-fn moves(file: &ClusterFile) -> BTreeMap<usize, u32> {
-    let members = members(Kind::Customer, file).into_iter();
-    members.filter_map(|(id, (name, _))| Some((id, *file.moves.get(&name)?))).collect()
+fn moves(config: &ClusterConfig) -> BTreeMap<usize, u32> {
+    let members = members(Kind::Customer, config).into_iter();
+    members.filter_map(|(id, (name, _))| Some((id, *config.moves.get(&name)?))).collect()
 }
 
-fn timing(file: &ClusterFile) -> Timing {
+fn timing(config: &ClusterConfig) -> Timing {
     let ms = |ms: Option<u64>| ms.map(Duration::from_millis);
     Timing {
-        rtt: ms(file.timing.rtt_ms),
-        heartbeat: ms(file.timing.heartbeat_ms),
-        failure_timeout: ms(file.timing.failure_timeout_ms),
+        rtt: ms(config.timing.rtt_ms),
+        heartbeat: ms(config.timing.heartbeat_ms),
+        failure_timeout: ms(config.timing.failure_timeout_ms),
     }
 }
 
-fn bounds(file: &ClusterFile) -> Bounds {
+fn bounds(config: &ClusterConfig) -> Bounds {
     Bounds {
-        keep_log_slots: file.log.keep_slots,
-        keep_log_bytes: file.log.keep_mebibytes << 20,
+        keep_log_slots: config.log.keep_slots,
+        keep_log_bytes: config.log.keep_mebibytes << 20,
         ..Bounds::default()
     }
 }
 
-fn faults(file: &ClusterFile) -> LinkFaults {
+fn faults(config: &ClusterConfig) -> LinkFaults {
     LinkFaults {
-        loss: file.links.loss,
-        duplication: file.links.duplication,
-        delay_max: Duration::from_millis(file.links.delay_ms_max),
-        seed: file.links.seed,
+        loss: config.links.loss,
+        duplication: config.links.duplication,
+        delay_max: Duration::from_millis(config.links.delay_ms_max),
+        seed: config.links.seed,
     }
 }
 

@@ -1,16 +1,14 @@
 //! A node's lifecycle: open the data, start the member, serve, stop.
 
-use std::ffi::OsString;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agora_group::GroupHandle;
-use agora_net::{Acceptor, Credentials, Dialer, HostPort};
-use agora_process::{ClusterFile, LogStore};
+use agora_net::{Acceptor, Credentials, Dialer};
+use agora_process::internal::{ClusterConfig, bind_server};
 use agora_proto::{customer, product};
-use agora_storage::{Directory, HISTORY_CACHE_BYTES, Identity, Medium, StorageError};
-use anyhow::{Context, anyhow};
+use agora_storage::Directory;
+use anyhow::anyhow;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -25,7 +23,7 @@ use crate::connections::{Connection, connections, secured};
 use crate::member::{self, Running};
 use crate::probes::Probes;
 use crate::service::{Disk, Service, ServiceOptions};
-use crate::{access, monitor, task};
+use crate::{access, data, monitor, task};
 
 /// How long a shutdown waits for calls in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,32 +40,28 @@ const STREAMS: u32 = 32;
 /// The keepalive interval, which detects clients whose machine has vanished.
 const PING_AFTER: Duration = Duration::from_secs(10);
 
-/// A setting of the machine, like its RAM, and so not one of the cluster file.
-const HISTORY_CACHE: &str = "AGORA_HISTORY_CACHE_MIB";
-
 /// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let file = ClusterFile::read(&args.config)?;
+    let config = ClusterConfig::read(&args.config)?;
     let runtime = agora_process::runtime()?;
-    let result = runtime.block_on(start_and_serve(args.database, &args.name, &file));
+    let result = runtime.block_on(start_and_serve(args.database, &args.name, &config));
     // Blocking tasks must not keep a stopped node alive.
     runtime.shutdown_timeout(CLOSE_TIMEOUT);
     result
 }
 
-async fn start_and_serve(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::Result<()> {
+async fn start_and_serve(kind: Kind, name: &str, config: &ClusterConfig) -> anyhow::Result<()> {
     let stop = agora_process::shutdown_signal()?;
     // Bind first, so that a second process with this name fails before it touches the data.
-    let Some(server) = stop.run_until_cancelled(agora_process::Server::bind(file, kind.role(), name)).await
-    else {
+    let Some(server) = stop.run_until_cancelled(bind_server(config, kind.role(), name)).await else {
         return Ok(());
     };
     let (server, probes) = (server?, Probes::new(stop.clone()));
     if let Some(listener) = server.metrics {
         task::spawn(agora_telemetry::serve(listener, probes.http()));
     }
-    let directory = open(kind, name, file).await?;
-    let node = Node::start(kind, name, file, directory, server.credentials.as_ref(), probes, stop).await?;
+    let directory = data::open(kind, name, config).await?;
+    let node = Node::start(kind, name, config, directory, server.credentials.as_ref(), probes, stop).await?;
     // For scrapers. With TLS they negotiate HTTP/2, and dialers wait for the server to speak first.
     let accepts_http1 = matches!(server.acceptor, Acceptor::Plain);
     let incoming = secured(connections(server.listener, CONNECTIONS, PREFACE_TIMEOUT), server.acceptor);
@@ -94,18 +88,17 @@ impl Node {
     pub(crate) async fn start(
         kind: Kind,
         name: &str,
-        file: &ClusterFile,
+        config: &ClusterConfig,
         directory: Directory,
         credentials: Option<&Credentials>,
         probes: Probes,
         stop: CancellationToken,
     ) -> anyhow::Result<Node> {
-        let (me, address) =
-            (member::id_of(kind, file, name)?, HostPort::from(file.find(kind.role(), name)?.1));
+        let (me, address) = (member::id_of(kind, config, name)?, &config.find(kind.role(), name)?.1.address);
         let mut routes = Routes::builder();
         let (disk, path) = (directory.clone(), directory.path().to_owned());
         let dialer = Dialer::new(credentials, kind.role().into());
-        let (group, running) = member::start(kind, file, me, directory, dialer, &mut routes).await?;
+        let (group, running) = member::start(kind, config, me, directory, dialer, &mut routes).await?;
         probes.mount(group.clone(), &mut routes).await?;
         let stop_monitor = stop.clone();
         task::spawn(
@@ -114,10 +107,10 @@ impl Node {
         let options = ServiceOptions {
             node: name.to_owned(),
             database: kind.name(),
-            members: member::members(kind, file).into_iter().map(|(at, (name, _))| (at, name)).collect(),
+            members: member::members(kind, config).into_iter().map(|(at, (name, _))| (at, name)).collect(),
             roster: running.roster(),
-            calls_max: file.admission.node_calls,
-            call_bytes_max: file.admission.node_call_bytes,
+            calls_max: config.admission.node_calls,
+            call_bytes_max: config.admission.node_call_bytes,
             disk: Arc::new(move || Disk {
                 bytes: disk.disk_bytes().unwrap_or_default(),
                 syncs: agora_storage::syncs(),
@@ -126,7 +119,7 @@ impl Node {
         let service = Service::new(group.clone(), options);
         routes.add_service(service.server());
         routes.add_service(service.diagnostics(path));
-        routes.add_service(service.admin(file.cluster.clone(), barrier_query(kind).into()));
+        routes.add_service(service.admin(config.cluster.clone(), barrier_query(kind).into()));
         let routes =
             access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
         tracing::info!(node = name, %address, database = kind.name(), "serving");
@@ -184,58 +177,4 @@ fn barrier_query(kind: Kind) -> Vec<u8> {
         }
         Kind::Financial => agora_ledger::call::get_totals().encode_to_vec(),
     }
-}
-
-/// Opens the data directory of a node, or creates it.
-pub(crate) async fn open(kind: Kind, name: &str, file: &ClusterFile) -> anyhow::Result<Directory> {
-    let identity =
-        Identity { cluster: file.cluster.clone(), node: name.into(), database: kind.name().into() };
-    let path = file.data_of(name);
-    let medium = match (kind, file.log.product) {
-        (Kind::Product, LogStore::Sled) => Medium::Sled,
-        _ => Medium::Files,
-    };
-    let open = move || match kind {
-        Kind::Financial => open_ledger(&path),
-        Kind::Customer | Kind::Product => open_directory(&path, &identity, medium),
-    };
-    tokio::task::spawn_blocking(open).await?
-}
-
-/// The service stands for a bank, so its data is tied to no cluster and no name. Blocks.
-pub(crate) fn open_ledger(path: &Path) -> anyhow::Result<Directory> {
-    let identity =
-        Identity { cluster: "any".into(), node: "any".into(), database: Kind::Financial.name().into() };
-    let directory =
-        open_directory(path, &identity, Medium::Files).map_err(|error| match error.downcast_ref() {
-            Some(StorageError::Damaged { .. }) => {
-                anyhow!(
-                    "{error}. Start a ledger of one on an empty directory, and run `agora recover financial`"
-                )
-            }
-            _ => error,
-        })?;
-    // It may be the only copy.
-    directory.log().keep_high_water_mark()?;
-    Ok(directory)
-}
-
-fn open_directory(path: &Path, identity: &Identity, medium: Medium) -> anyhow::Result<Directory> {
-    let cache_bytes = history_cache_bytes(std::env::var_os(HISTORY_CACHE))?;
-    let opened = Directory::open_with(path, identity, medium);
-    let opened = opened.inspect(|directory| directory.state().set_history_cache_bytes(cache_bytes));
-    opened.map_err(|error| match error {
-        StorageError::Io { .. } if !error.is_full_disk() => {
-            let text = error.to_string();
-            anyhow!("{text}{}", StorageError::ways_out(&text))
-        }
-        error => error.into(),
-    })
-}
-
-fn history_cache_bytes(setting: Option<OsString>) -> anyhow::Result<u64> {
-    let Some(setting) = setting.filter(|setting| !setting.is_empty()) else { return Ok(HISTORY_CACHE_BYTES) };
-    let mebibytes = setting.to_str().and_then(|text| text.trim().parse::<u32>().ok());
-    let invalid = || format!("{HISTORY_CACHE} must be a whole number of MiB, such as 256, not {setting:?}");
-    Ok(u64::from(mebibytes.with_context(invalid)?) << 20)
 }

@@ -14,11 +14,12 @@ use std::path::{Path, PathBuf};
 use agora_group::raft::{self, Seats};
 use agora_group::{Seed, catch_history_failure, temporary_history};
 use agora_ledger::{Loader, Posting};
+use agora_process::internal::History;
 use tokio_util::sync::CancellationToken;
 
 use super::files::{corrupt, if_exists, lock, unusable};
 use super::{format1, format2};
-use crate::node::open_ledger;
+use crate::data::open_ledger;
 
 /// Format 1 has sled's settings in this file, and format 2 its name. Both releases reject the new content, so it stays
 /// to fence them off.
@@ -32,14 +33,14 @@ const IDENTITY: &str = "identity";
 const LEFTOVERS: [&str; 4] = [STAGING, SCRATCH, NEW_MARKER, format2::NEW_STORE];
 
 /// Migrates the ledger in `path` to a group of this one member, if it has an earlier format. Blocks.
-pub(super) fn migrate(path: &Path, member: &Seats) -> anyhow::Result<()> {
+pub(super) fn migrate(path: &Path, member: &Seats, history: History) -> anyhow::Result<()> {
     let home = Home::lock(path)?;
     let marker = if_exists(fs::read(path.join(MARKER))).map_err(|error| unusable(path, error))?;
     let homes = std::slice::from_ref(&home);
     match marker.as_deref() {
         Some(MIGRATED) => return home.publish(),
         _ if path.join(IDENTITY).exists() => return Ok(()),
-        Some(format2::MARKER) => build(homes, member, |loader| format2::copy_to(path, loader))?,
+        Some(format2::MARKER) => build(homes, member, history, |loader| format2::copy_to(path, loader))?,
         _ if path.join(format2::STORE).exists() => {
             return Err(corrupt(
                 path,
@@ -48,7 +49,7 @@ pub(super) fn migrate(path: &Path, member: &Seats) -> anyhow::Result<()> {
         }
         _ if format1::is_in(path) => {
             let source = format1::Source::lock(path)?;
-            build(homes, member, |loader| source.copy_to(loader))?;
+            build(homes, member, history, |loader| source.copy_to(loader))?;
         }
         _ => return home.remove(&LEFTOVERS),
     }
@@ -60,11 +61,12 @@ pub(super) fn migrate(path: &Path, member: &Seats) -> anyhow::Result<()> {
 pub(super) fn restore(
     paths: &[PathBuf],
     members: &Seats,
+    history: History,
     entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
     let homes = paths.iter().map(|path| Home::lock(path)).collect::<anyhow::Result<Vec<_>>>()?;
     homes.iter().try_for_each(Home::check_empty)?;
-    build(&homes, members, |loader| {
+    build(&homes, members, history, |loader| {
         for entry in entries {
             loader.post(entry?).map_err(anyhow::Error::msg)?;
         }
@@ -75,11 +77,12 @@ pub(super) fn restore(
 fn build(
     homes: &[Home],
     members: &Seats,
+    history: History,
     fill: impl FnOnce(&mut Loader) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let clean = || homes.iter().try_for_each(|home| home.remove(&[STAGING, SCRATCH]));
     clean()?;
-    stage(homes, members, fill).inspect_err(|_| drop(clean()))?;
+    stage(homes, members, history, fill).inspect_err(|_| drop(clean()))?;
     homes.iter().try_for_each(|home| home.commit().and_then(|()| home.publish()))
 }
 
@@ -87,6 +90,7 @@ fn build(
 fn stage(
     homes: &[Home],
     members: &Seats,
+    history: History,
     fill: impl FnOnce(&mut Loader) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let Some(first) = homes.first() else { return Ok(()) };
@@ -94,7 +98,7 @@ fn stage(
     fs::create_dir(&scratch).map_err(|error| unusable(&first.path, error))?;
     let mut loader = Loader::new(&temporary_history(&scratch, &CancellationToken::new()));
     catch_history_failure(|| fill(&mut loader))??;
-    let directories = homes.iter().map(|home| open_ledger(&home.path.join(STAGING)));
+    let directories = homes.iter().map(|home| open_ledger(&home.path.join(STAGING), history));
     let (directories, seed) = (directories.collect::<anyhow::Result<Vec<_>>>()?, Seed::new(loader.finish()));
     let bootstrap = || -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;

@@ -9,10 +9,13 @@ use std::path::{Path, PathBuf};
 
 use agora_group::Replica;
 use agora_ledger::{Entry, State, snapshot};
+use agora_process::internal::History;
 use agora_storage::{Directory, LogBatch};
 use tempfile::TempDir;
 
-use super::*;
+use super::format2;
+use crate::args::Kind;
+use crate::{data, member};
 
 /// File contents by relative path.
 type Image = BTreeMap<PathBuf, Vec<u8>>;
@@ -70,7 +73,9 @@ fn append(directory: &Directory, entry: &Entry) {
 /// Migrates if necessary, and returns the member's state.
 fn migrated(path: &Path) -> Result<Replica, String> {
     let member = [(0, ("financial".to_owned(), ([127, 0, 0, 1], 8000).into()))].into();
-    let directory = super::migration::migrate(path, &member).and_then(|()| node::open_ledger(path));
+    let history = History::default();
+    let directory =
+        super::migration::migrate(path, &member, history).and_then(|()| data::open_ledger(path, history));
     let directory = directory.map_err(|error| error.to_string())?;
     Ok(Replica::open(member::machine(Kind::Financial), directory.state()).unwrap())
 }

@@ -224,7 +224,8 @@ impl StateStore {
         self.inner.history_cache_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn history_cache_bytes(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn history_cache_bytes(&self) -> u64 {
         self.inner.history_cache_bytes.load(Ordering::Relaxed)
     }
 

@@ -1,0 +1,113 @@
+//! Opens a node's data directory, with the identity, log medium and cache size that its configuration gives it.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use agora_process::LogStore;
+use agora_process::internal::{ClusterConfig, History};
+use agora_storage::{Directory, HISTORY_CACHE_BYTES, Identity, Medium, StorageError};
+use anyhow::{Context, anyhow};
+
+use crate::args::Kind;
+
+/// Overrides `history.cache_mebibytes` on one machine, whose RAM may differ from that of the others.
+const HISTORY_CACHE: &str = "AGORA_HISTORY_CACHE_MIB";
+
+/// Opens the data directory of a node, or creates it.
+pub(crate) async fn open(kind: Kind, name: &str, config: &ClusterConfig) -> anyhow::Result<Directory> {
+    let identity =
+        Identity { cluster: config.cluster.clone(), node: name.into(), database: kind.name().into() };
+    let (path, history) = (config.data_of(name), config.history);
+    let medium = match (kind, config.log.product) {
+        (Kind::Product, LogStore::Sled) => Medium::Sled,
+        _ => Medium::Files,
+    };
+    let open = move || match kind {
+        Kind::Financial => open_ledger(&path, history),
+        Kind::Customer | Kind::Product => open_directory(&path, &identity, medium, history),
+    };
+    tokio::task::spawn_blocking(open).await?
+}
+
+/// The service stands for a bank, so its data is tied to no cluster and no name. Blocks.
+pub(crate) fn open_ledger(path: &Path, history: History) -> anyhow::Result<Directory> {
+    let identity =
+        Identity { cluster: "any".into(), node: "any".into(), database: Kind::Financial.name().into() };
+    let directory = open_directory(path, &identity, Medium::Files, history).map_err(|error| {
+        match error.downcast_ref() {
+            Some(StorageError::Damaged { .. }) => {
+                anyhow!(
+                    "{error}. Start a ledger of one on an empty directory, and run `agora recover financial`"
+                )
+            }
+            _ => error,
+        }
+    })?;
+    // It may be the only copy.
+    directory.log().keep_high_water_mark()?;
+    Ok(directory)
+}
+
+fn open_directory(
+    path: &Path,
+    identity: &Identity,
+    medium: Medium,
+    history: History,
+) -> anyhow::Result<Directory> {
+    let cache_bytes = history_cache_bytes(history, std::env::var_os(HISTORY_CACHE))?;
+    let opened = Directory::open_with(path, identity, medium);
+    let opened = opened.inspect(|directory| directory.state().set_history_cache_bytes(cache_bytes));
+    opened.map_err(|error| match error {
+        StorageError::Io { .. } if !error.is_full_disk() => {
+            let text = error.to_string();
+            anyhow!("{text}{}", StorageError::ways_out(&text))
+        }
+        error => error.into(),
+    })
+}
+
+fn history_cache_bytes(history: History, variable: Option<OsString>) -> anyhow::Result<u64> {
+    let Some(variable) = variable.filter(|variable| !variable.is_empty()) else {
+        return Ok(history
+            .cache_mebibytes
+            .map_or(HISTORY_CACHE_BYTES, |mebibytes| u64::from(mebibytes) << 20));
+    };
+    let mebibytes = variable.to_str().and_then(|text| text.trim().parse::<u32>().ok());
+    let invalid = || format!("{HISTORY_CACHE} must be a whole number of MiB, such as 256, not {variable:?}");
+    Ok(u64::from(mebibytes.with_context(invalid)?) << 20)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_variable_overrides_the_setting_which_overrides_the_default() {
+        let bytes = |cache_mebibytes, variable: Option<&str>| {
+            history_cache_bytes(History { cache_mebibytes }, variable.map(Into::into)).ok()
+        };
+        assert_eq!(bytes(None, None), Some(HISTORY_CACHE_BYTES));
+        assert_eq!(bytes(Some(0), None), Some(0));
+        assert_eq!(bytes(Some(8192), Some("")), Some(8 << 30));
+        assert_eq!(bytes(None, Some("3")), Some(3 << 20));
+        assert_eq!(bytes(Some(7), Some("0")), Some(0));
+        assert_eq!(bytes(Some(7), Some("1 GB")), None);
+    }
+
+    #[tokio::test]
+    async fn the_setting_reaches_the_store_of_each_group() {
+        let (root, history) = (tempfile::tempdir().unwrap(), History { cache_mebibytes: Some(7) });
+        let config = ClusterConfig {
+            cluster: "c".into(),
+            data: root.path().into(),
+            history,
+            ..ClusterConfig::default()
+        };
+        // The tests themselves may run with the variable set.
+        let expected = history_cache_bytes(history, std::env::var_os(HISTORY_CACHE)).unwrap();
+        for kind in [Kind::Customer, Kind::Product, Kind::Financial] {
+            let directory = open(kind, kind.name(), &config).await.unwrap();
+            assert_eq!(directory.state().history_cache_bytes(), expected, "{kind:?}");
+        }
+    }
+}

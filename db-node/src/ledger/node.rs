@@ -1,0 +1,90 @@
+//! Starts and serves a member of the ledger's group, and restores that group.
+
+use std::io;
+use std::path::PathBuf;
+
+use agora_ledger::Posting;
+use agora_net::{Accepted, Credentials};
+use agora_process::internal::ClusterConfig;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio_util::sync::CancellationToken;
+
+use super::handle::LedgerHandle;
+use super::migration;
+use crate::args::Kind;
+use crate::connections::Connection;
+use crate::node::{Grpc, Node, PREFACE_TIMEOUT};
+use crate::probes::Probes;
+use crate::{data, member};
+
+/// A gRPC connection, with the permit that counts it towards the service's limit.
+pub type Diverted = (Accepted, Box<dyn Send>);
+
+/// A started member of the ledger's group.
+pub struct LedgerNode(Node);
+
+/// Starts the member `name` on the data in `path`. A ledger of an earlier format becomes a group of one.
+///
+/// # Errors
+/// The directory holds something else, is in use or is corrupt, or the disk failed.
+pub fn start_ledger<'a>(
+    config: &'a ClusterConfig,
+    name: &'a str,
+    path: PathBuf,
+    credentials: Option<&'a Credentials>,
+    stop: CancellationToken,
+) -> BoxFuture<'a, anyhow::Result<LedgerNode>> {
+    Box::pin(async move {
+        let (me, mut alone) =
+            (member::id_of(Kind::Financial, config, name)?, member::members(Kind::Financial, config));
+        alone.retain(|id, _| *id == me);
+        let history = config.history;
+        let open = move || {
+            migration::migrate(&path, &alone, history).and_then(|()| data::open_ledger(&path, history))
+        };
+        let (directory, probes) = (tokio::task::spawn_blocking(open).await??, Probes::new(stop.clone()));
+        Node::start(Kind::Financial, name, config, directory, credentials, probes, stop).await.map(LedgerNode)
+    })
+}
+
+impl LedgerNode {
+    /// The ledger, as this member serves it.
+    pub fn ledger(&self) -> LedgerHandle {
+        LedgerHandle::new(self.0.group.clone())
+    }
+
+    /// Runs `http` and serves the gRPC connections, until shutdown or until the member fails. After a shutdown `http`
+    /// should end, once its requests have.
+    ///
+    /// # Errors
+    /// The member failed.
+    pub fn serve(
+        self,
+        connections: UnboundedReceiver<Diverted>,
+        http: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, anyhow::Result<()>> {
+        let connection =
+            |(it, permit): Diverted| Ok(Connection::new(it.stream, it.caller, PREFACE_TIMEOUT, permit));
+        // The end of the stream would close the peers' connections before the drain.
+        let incoming = UnboundedReceiverStream::new(connections).map(connection).chain(stream::pending());
+        self.0.serve(Grpc { incoming: incoming.boxed(), accepts_http1: false }, Some(http)).boxed()
+    }
+}
+
+/// Creates the data directories of all members in `config`, as a new group with these postings. Blocks.
+///
+/// # Errors
+/// An entry is unreadable or a directory holds data: all stay as they were. Or a disk failed.
+pub fn restore_ledger(
+    config: &ClusterConfig,
+    entries: &mut dyn Iterator<Item = io::Result<Posting>>,
+) -> anyhow::Result<()> {
+    let members = member::members(Kind::Financial, config);
+    let paths: Vec<PathBuf> = members.values().map(|(name, _)| config.data_of(name)).collect();
+    let created: Vec<&PathBuf> = paths.iter().filter(|path| !path.exists()).collect();
+    migration::restore(&paths, &members, config.history, entries)
+        .inspect_err(|_| created.into_iter().for_each(|path| drop(std::fs::remove_dir(path))))
+}
