@@ -23,7 +23,7 @@ impl Program {
         version: env!("CARGO_PKG_VERSION"),
         commit: option_env!("AGORA_COMMIT"),
         armed: agora_sabotage::ARMED,
-        release: agora_workload::IS_OPTIMIZED,
+        release: agora_workload::internal::IS_OPTIMIZED,
     };
 
     /// The command that runs an equivalent build. Test builds are not installed, so they need cargo.

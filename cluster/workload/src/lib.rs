@@ -2,7 +2,8 @@
 //!
 //! It reaches a cluster only as a client does, and never starts or signals a process.
 
-pub mod canary;
+mod compat;
+mod databases;
 pub mod gaps;
 pub mod latency;
 pub mod network;
@@ -10,7 +11,19 @@ pub mod report;
 pub mod shoppers;
 pub mod timeline;
 
-/// Whether this build is fit for measurements. The builds of the demo and of the tests are not.
+/// A write that shows whether one database commits, whatever the rest of the cluster does.
+pub mod canary {
+    pub use crate::compat::connect;
+    pub use crate::databases::Canary;
+}
+
+/// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
-pub const IS_OPTIMIZED: bool =
-    !cfg!(debug_assertions) && !matches!(env!("AGORA_OPT_LEVEL").as_bytes(), b"0" | b"1");
+pub mod internal {
+    pub use crate::databases::{connect, connect_with};
+    pub use crate::network::start::{Callers, Proxies};
+
+    /// Whether this build is fit for measurements. The builds of the demo and of the tests are not.
+    pub const IS_OPTIMIZED: bool =
+        !cfg!(debug_assertions) && !matches!(env!("AGORA_OPT_LEVEL").as_bytes(), b"0" | b"1");
+}

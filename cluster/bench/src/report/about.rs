@@ -23,7 +23,7 @@ pub struct About {
 impl About {
     pub fn here(commit: Option<&str>) -> Self {
         let commit = commit.map(|commit| format!(", commit {commit}")).unwrap_or_default();
-        let profile = if agora_workload::IS_OPTIMIZED { "" } else { ", a development build" };
+        let profile = if agora_workload::internal::IS_OPTIMIZED { "" } else { ", a development build" };
         About {
             date: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
             machine: host::description(),

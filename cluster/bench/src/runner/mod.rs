@@ -40,7 +40,7 @@ impl Runner {
         benchmark: impl AsyncFnOnce(&Runner) -> Result<ExitCode> + 'static,
     ) -> LocalBoxFuture<'static, Result<ExitCode>> {
         Box::pin(async {
-            out::warning((!agora_workload::IS_OPTIMIZED).then(|| UNOPTIMIZED.to_owned()));
+            out::warning((!agora_workload::internal::IS_OPTIMIZED).then(|| UNOPTIMIZED.to_owned()));
             let runner = Runner { shutdown: listen()?, clusters: RefCell::default() };
             let result = benchmark(&runner).await;
             runner.stop_clusters().await;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::holes::Hole;
+use super::proxy::Hole;
 use super::{Cut, Direction, Flow, Network};
 
 /// The largest send that passes a black hole, as on a tunnel with a wrong MTU.

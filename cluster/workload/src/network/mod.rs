@@ -7,70 +7,22 @@
 //! or breaks the connection. Message-level faults are injected by the customer nodes themselves.
 
 mod gray;
-mod holes;
 mod proxy;
+pub(crate) mod start;
 
-use std::collections::{BTreeMap, HashMap};
-use std::io;
-use std::net::Ipv4Addr;
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use agora_process::{ClusterFile, Endpoint, Role};
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
-use tokio::runtime::{Builder, Handle};
-use tokio::sync::{oneshot, watch};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
 
 pub(crate) use gray::MTU_BYTES;
 pub use gray::{Degraded, Gray};
-use holes::{Holes, Path};
-pub use proxy::Flow;
-use proxy::Proxy;
-
-/// In which directions a process is cut off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// Inbound and outbound.
-    Both,
-    /// Inbound only.
-    Deaf,
-    /// Outbound only.
-    Mute,
-}
+use proxy::Holes;
+pub use proxy::{Cut, Direction, Flow};
 
 type Pair = (String, String);
-
-/// Stands for all callers outside the cluster.
-const CLIENTS: &str = "(clients)";
-
-/// A fault on the links of one process.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
-    /// The affected process.
-    pub process: String,
-    /// Limits the fault to the link to this peer.
-    pub peer: Option<String>,
-    /// The direction, seen from `process`.
-    pub direction: Direction,
-    /// The effect on traffic.
-    pub flow: Flow,
-}
-
-impl Cut {
-    /// A fault on all links of a process.
-    #[must_use]
-    pub fn of(process: &str, direction: Direction, flow: Flow) -> Self {
-        Cut { process: process.to_owned(), peer: None, direction, flow }
-    }
-
-    fn hits(&self, from: &str, to: &str) -> bool {
-        let is_peer = |other: &str| self.peer.as_deref().is_none_or(|peer| peer == other);
-        let mute = from == self.process && is_peer(to) && self.direction != Direction::Deaf;
-        let deaf = to == self.process && is_peer(from) && self.direction != Direction::Mute;
-        mute || deaf
-    }
-}
 
 /// All proxies of a cluster. Connections end when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -85,62 +37,6 @@ pub struct Network {
 }
 
 impl Network {
-    /// Starts the proxies, and returns each process's cluster file by name.
-    ///
-    /// # Errors
-    /// A proxy can't bind a port.
-    pub async fn start(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        Self::for_callers(file, |role| role.is_some()).await
-    }
-
-    /// The same for the links within each group only.
-    pub async fn within_groups(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        Self::for_callers(file, |role| role.is_some_and(Role::is_group)).await
-    }
-
-    /// [`Network::start`] with proxies for clients too. The last file has the addresses that they call.
-    pub async fn with_clients(
-        file: &ClusterFile,
-    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>, ClusterFile)> {
-        let (network, mut views) = Self::for_callers(file, |_| true).await?;
-        let outside = views.remove(CLIENTS).ok_or(io::ErrorKind::NotFound)?;
-        Ok((network, views, outside))
-    }
-
-    /// Clients have no role.
-    async fn for_callers(
-        file: &ClusterFile,
-        is_proxied: fn(Option<Role>) -> bool,
-    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
-        let (runtime, running) = own_runtime().await?;
-        let _entered = runtime.enter();
-        let mut flows: HashMap<Pair, watch::Sender<Flow>> = HashMap::new();
-        let mut seen =
-            |from: &str, to: &str| flows.entry((from.to_owned(), to.to_owned())).or_default().subscribe();
-        let (mut views, mut calls, holes) = (BTreeMap::new(), Vec::new(), Holes::default());
-        let callers = file.processes().map(|(role, name, _)| (Some(role), name)).chain([(None, CLIENTS)]);
-        for (role, from) in callers.filter(|(role, _)| is_proxied(*role)) {
-            let mut view = file.clone();
-            for &callee in callees(role) {
-                let mut servers = view.endpoints(callee);
-                for Endpoint { name: to, address } in servers.iter_mut().filter(|server| server.name != from)
-                {
-                    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-                    listener.set_nonblocking(true)?;
-                    let target = std::mem::replace(address, listener.local_addr()?).into();
-                    let path = Path { from: from.to_owned(), to: to.clone(), holes: Arc::clone(&holes) };
-                    let proxy = Proxy { target, there: seen(from, to), back: seen(to, from), path };
-                    calls.push((from.to_owned(), to.clone()));
-                    runtime.spawn(proxy.run(TcpListener::from_std(listener)?));
-                }
-                view.set_endpoints(callee, servers);
-            }
-            views.insert(from.to_owned(), view);
-        }
-        let (flows, calls) = (Arc::new(flows), Arc::new(calls));
-        Ok((Network { flows, cuts: Arc::default(), holes, calls, _running: Arc::new(running) }, views))
-    }
-
     /// Adds a cut to the active ones.
     pub fn inflict(&self, cut: Cut) {
         let mut cuts = self.cuts.lock();
@@ -173,42 +69,15 @@ impl Network {
     }
 }
 
-/// The roles of the servers that a process calls through proxies.
-fn callees(role: Option<Role>) -> &'static [Role] {
-    match role {
-        None => &[Role::Customer, Role::Product, Role::Buyer, Role::Seller],
-        Some(Role::Customer) => &[Role::Customer],
-        Some(Role::Product) => &[Role::Product],
-        Some(Role::Financial) => &[Role::Financial],
-        Some(Role::Seller) => &[Role::Customer, Role::Product],
-        Some(Role::Buyer) => &Role::GROUPS,
-    }
-}
-
-/// A thread for the proxies, so that bytes do not queue behind the tasks of a load generator.
-async fn own_runtime() -> io::Result<(Handle, DropGuard)> {
-    let stop = CancellationToken::new();
-    let running = stop.clone().drop_guard();
-    let (started, handle) = oneshot::channel();
-    let run = move || match Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => {
-            drop(started.send(Ok(runtime.handle().clone())));
-            runtime.block_on(stop.cancelled());
-        }
-        Err(error) => drop(started.send(Err(error))),
-    };
-    std::thread::Builder::new().name("link-proxies".into()).spawn(run)?;
-    Ok((handle.await.map_err(io::Error::other)??, running))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
+    use std::io;
+    use std::net::{Ipv4Addr, SocketAddr};
     use std::time::Duration;
 
     use agora_process::standard_cluster;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpListener, TcpStream};
     use tokio::time::timeout;
 
     use super::*;
@@ -241,6 +110,16 @@ mod tests {
         assert_ne!(views["buyer-1"].financial.address, file.financial.address);
         views["customer-1"].validate().unwrap();
         (network, views["customer-1"].customer[1].address)
+    }
+
+    #[tokio::test]
+    async fn each_choice_of_callers_gets_its_views() {
+        let file = standard_cluster("data".into(), || (Ipv4Addr::LOCALHOST, 1).into());
+        assert_eq!(Network::within_groups(&file).await.unwrap().1.len(), 11);
+        assert_eq!(Network::start(&file).await.unwrap().1.len(), 19);
+        let (_network, views, outside) = Network::with_clients(&file).await.unwrap();
+        assert_eq!((views.len(), outside.financial), (19, file.financial));
+        assert_ne!(outside.buyer, file.buyer);
     }
 
     async fn ask(connection: &mut TcpStream, byte: u8) -> io::Result<u8> {

@@ -2,15 +2,16 @@
 //! delay adds latency without limiting bandwidth.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_net::HostPort;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
-
-use super::holes::Path;
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// Bounds on what is in flight in one direction; larger than the TCP window that Linux would allow.
@@ -36,6 +37,82 @@ pub enum Flow {
     Stalled,
     /// Connections break, and new ones are refused.
     Broken,
+}
+
+/// In which directions a process is cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Inbound and outbound.
+    Both,
+    /// Inbound only.
+    Deaf,
+    /// Outbound only.
+    Mute,
+}
+
+/// A fault on the links of one process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// The affected process.
+    pub process: String,
+    /// Limits the fault to the link to this peer.
+    pub peer: Option<String>,
+    /// The direction, seen from `process`.
+    pub direction: Direction,
+    /// The effect on traffic.
+    pub flow: Flow,
+}
+
+impl Cut {
+    /// A fault on all links of a process.
+    #[must_use]
+    pub fn of(process: &str, direction: Direction, flow: Flow) -> Self {
+        Cut { process: process.to_owned(), peer: None, direction, flow }
+    }
+
+    pub(super) fn hits(&self, from: &str, to: &str) -> bool {
+        let is_peer = |other: &str| self.peer.as_deref().is_none_or(|peer| peer == other);
+        let mute = from == self.process && is_peer(to) && self.direction != Direction::Deaf;
+        let deaf = to == self.process && is_peer(from) && self.direction != Direction::Mute;
+        mute || deaf
+    }
+}
+
+/// A black hole. It stalls a connection for good at its first send of more than `over_bytes`, while the link's
+/// other connections keep working.
+#[derive(Debug)]
+pub(super) struct Hole {
+    pub links: Vec<Cut>,
+    pub over_bytes: usize,
+    pub stalls_max: usize,
+    pub stalls: AtomicUsize,
+}
+
+pub(super) type Holes = Arc<Mutex<Vec<Arc<Hole>>>>;
+
+/// One direction of a link, and the holes of its network.
+#[derive(Clone, Default)]
+pub(super) struct Path {
+    pub from: String,
+    pub to: String,
+    pub holes: Holes,
+}
+
+impl Path {
+    pub fn reversed(&self) -> Path {
+        Path { from: self.to.clone(), to: self.from.clone(), holes: Arc::clone(&self.holes) }
+    }
+
+    /// Whether a send of this size stalls its connection.
+    pub fn swallows(&self, bytes: usize) -> bool {
+        let holes = self.holes.lock();
+        let hit = holes.iter().find(|hole| {
+            bytes > hole.over_bytes
+                && hole.stalls.load(Ordering::Relaxed) < hole.stalls_max
+                && hole.links.iter().any(|link| link.hits(&self.from, &self.to))
+        });
+        hit.map(|hole| hole.stalls.fetch_add(1, Ordering::Relaxed)).is_some()
+    }
 }
 
 #[derive(Clone)]

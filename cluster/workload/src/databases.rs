@@ -1,19 +1,20 @@
-//! A write that shows whether one database commits, whatever the rest of the cluster does.
-//!
-//! It has a name that is too long. That makes it too large for a black hole, and the state machine refuses it
-//! once it is committed, so it leaves no account or item behind.
+//! Clients of the databases, past the frontends.
 
 use std::time::Instant;
 
 use agora_db_client::{CallError, Customer, Database, Options, Product, Schema};
 use agora_net::{Dialer, TlsError};
-use agora_process::{ClusterFile, Role, Tls};
+use agora_process::internal::ClusterConfig;
+use agora_process::{Role, Tls};
 use agora_proto::common::Idempotency;
 use agora_proto::{customer, product};
 
 use crate::network::MTU_BYTES;
 
-/// A client that sends such writes.
+/// Sends a write that shows whether one database commits, whatever the rest of the cluster does.
+///
+/// The write has a name that is too long. That makes it too large for a black hole, and the state machine refuses it
+/// once it is committed, so it leaves no account or item behind.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Canary {
@@ -47,16 +48,16 @@ impl Canary {
     }
 }
 
-/// Connects to a database at this file's addresses, with the admin certificate if TLS is on.
-///
-/// # Errors
-/// The certificate can't be loaded.
-pub fn connect<S: Schema>(file: &ClusterFile) -> Result<Database<S>, TlsError> {
-    let (role, nodes) = match S::DATABASE {
-        Customer::DATABASE => (Role::Customer, &file.customer),
-        _ => (Role::Product, &file.product),
-    };
-    let dialer = Dialer::new(file.credentials(Tls::ADMIN)?.as_ref(), role.into());
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.host_port())).collect();
-    Ok(Database::new(nodes, Options::default(), dialer).patient())
+/// Connects to a database at this configuration's addresses. Fails if TLS is on, and the admin certificate can't be
+/// loaded.
+pub fn connect<S: Schema>(config: &ClusterConfig) -> Result<Database<S>, TlsError> {
+    connect_with(config, Options::default())
+}
+
+/// [`connect`] with other options.
+pub fn connect_with<S: Schema>(config: &ClusterConfig, options: Options) -> Result<Database<S>, TlsError> {
+    let role = if S::DATABASE == Customer::DATABASE { Role::Customer } else { Role::Product };
+    let dialer = Dialer::new(config.credentials(Tls::ADMIN)?.as_ref(), role.into());
+    let nodes = config.endpoints(role).iter().map(|node| (node.name.clone(), node.address.clone()));
+    Ok(Database::new(nodes.collect(), options, dialer).patient())
 }

@@ -1,0 +1,44 @@
+//! The released forms of the link proxies' constructors and of the database clients.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+use std::collections::BTreeMap;
+use std::io;
+
+use agora_db_client::{Database, Schema};
+use agora_net::TlsError;
+use agora_process::ClusterFile;
+
+use crate::databases;
+use crate::network::Network;
+use crate::network::start::{Callers, Proxies};
+
+type Views = BTreeMap<String, ClusterFile>;
+
+impl Network {
+    /// Starts the proxies, and returns each process's cluster file by name. Fails if a proxy can't bind a port.
+    pub async fn start(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
+        start(file, Callers::Processes).await.map(|(network, views, _)| (network, views))
+    }
+
+    /// The same for the links within each group only.
+    pub async fn within_groups(file: &ClusterFile) -> io::Result<(Network, BTreeMap<String, ClusterFile>)> {
+        start(file, Callers::Groups).await.map(|(network, views, _)| (network, views))
+    }
+
+    /// [`Network::start`] with proxies for clients too. The last file has the addresses that they call.
+    pub async fn with_clients(
+        file: &ClusterFile,
+    ) -> io::Result<(Network, BTreeMap<String, ClusterFile>, ClusterFile)> {
+        start(file, Callers::All).await
+    }
+}
+
+async fn start(file: &ClusterFile, callers: Callers) -> io::Result<(Network, Views, ClusterFile)> {
+    let Proxies { network, views, outside } = Proxies::start(&file.into(), callers).await?;
+    Ok((network, views.into_iter().map(|(name, view)| (name, view.into())).collect(), outside.into()))
+}
+
+/// Connects to a database at this file's addresses. Fails if TLS is on, and the admin certificate can't be loaded.
+pub fn connect<S: Schema>(file: &ClusterFile) -> Result<Database<S>, TlsError> {
+    databases::connect(&file.into())
+}
