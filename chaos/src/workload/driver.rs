@@ -1,11 +1,9 @@
 //! Executes and records one client's operations.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_checker::history::{Action, Answer, Event, Outcome, Recorder};
-use agora_clients::model::Session;
 use agora_clients::{Error, Failure};
 use agora_proto::{Purpose, SessionCall, SessionPool};
 use rand::rngs::StdRng;
@@ -23,8 +21,6 @@ pub(super) struct Driver {
     pub rng: StdRng,
     /// The session that the client's calls belong to.
     pub session: Option<u32>,
-    /// The cluster's CA, if TLS is on.
-    pub ca_cert: Option<PathBuf>,
     client_sessions: SessionPool,
     recorder: Arc<Recorder>,
     pause_max: Duration,
@@ -33,40 +29,32 @@ pub(super) struct Driver {
 }
 
 /// An operation's outcome.
-#[derive(Debug)]
-pub(super) enum Done<T> {
-    Ok(T),
+#[derive(Debug, PartialEq)]
+pub(super) enum Done {
+    Ok(Answer),
     /// It had no effect.
     Failed,
     /// It may have taken effect, or still may.
     Unknown,
 }
 
-/// The result of a write after all retries.
-struct Retried<T> {
-    result: Result<T, Error>,
+impl Done {
+    pub fn is_ok(&self) -> bool {
+        matches!(self, Done::Ok(_))
+    }
+}
+
+/// The result of a call after all retries.
+struct Retried {
+    result: Result<Answer, Error>,
     /// It failed, but may have taken effect.
     unknown: bool,
 }
 
-impl<T> From<Retried<T>> for Done<T> {
-    fn from(retried: Retried<T>) -> Self {
-        match retried.result {
-            Ok(result) => Done::Ok(result),
-            Err(_) if retried.unknown => Done::Unknown,
-            Err(_) => Done::Failed,
-        }
-    }
-}
+/// One attempt at a call, with the response in the history's terms.
+pub(super) trait Attempt: Future<Output = Result<Answer, Error>> {}
 
-impl<T> Done<T> {
-    pub fn ok(self) -> Option<T> {
-        match self {
-            Done::Ok(result) => Some(result),
-            Done::Failed | Done::Unknown => None,
-        }
-    }
-}
+impl<F: Future<Output = Result<Answer, Error>>> Attempt for F {}
 
 impl Driver {
     pub fn new(
@@ -75,24 +63,11 @@ impl Driver {
         recorder: Arc<Recorder>,
         pause_max: Duration,
         give_up: CancellationToken,
-        ca_cert: Option<PathBuf>,
     ) -> Self {
         // One random stream per client, so that adding a client does not change the others' choices.
         let seed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(u64::from(client));
-        Driver {
-            client,
-            rng: StdRng::seed_from_u64(seed),
-            session: None,
-            ca_cert,
-            client_sessions: SessionPool::default(),
-            recorder,
-            pause_max,
-            give_up,
-        }
-    }
-
-    pub fn random(&mut self, below: u64) -> u64 {
-        self.rng.random_range(0..below.max(1))
+        let (rng, client_sessions) = (StdRng::seed_from_u64(seed), SessionPool::default());
+        Driver { client, rng, session: None, client_sessions, recorder, pause_max, give_up }
     }
 
     /// Sleeps for a random think time. Returns false if the client should stop.
@@ -105,63 +80,35 @@ impl Driver {
     }
 
     /// Executes and records a read.
-    pub async fn read<T>(
-        &self,
-        action: Action,
-        key: impl Into<String>,
-        call: impl Future<Output = Result<T, Error>>,
-        answer: impl FnOnce(&T) -> Answer,
-    ) -> Option<T> {
+    pub async fn read(&self, action: Action, key: String, call: impl Attempt) -> Done {
         let start_ns = self.recorder.now_ns();
-        let result = match self.give_up.run_until_cancelled(call).await {
-            Some(result) => result,
-            None => Err(abandoned(1, None)),
-        };
+        let result = self.give_up.run_until_cancelled(call).await.unwrap_or(Err(abandoned(1, None)));
         self.count_error(&result);
-        let answer = match &result {
-            Ok(result) => answer(result),
-            Err(error) => error_answer(error),
-        };
-        let outcome = if result.is_ok() { Outcome::Ok } else { Outcome::Fail };
-        self.record(action, key.into(), answer, outcome, start_ns);
-        result.ok()
+        self.record(action, key, Retried { result, unknown: false }, start_ns)
     }
 
     /// Executes and records a write. `call` gets the idempotency key, and is retried while its outcome is
     /// unknown.
-    pub async fn write<T, F: Future<Output = Result<T, Error>>>(
-        &self,
-        action: Action,
-        key: impl Into<String>,
-        call: impl Fn(String) -> F,
-        answer: impl FnOnce(&T) -> Answer,
-    ) -> Done<T> {
+    pub async fn write<F: Attempt>(&self, action: Action, key: String, call: impl Fn(String) -> F) -> Done {
         let start_ns = self.recorder.now_ns();
-        let done = self.retry(&action, call).await;
-        self.record_write(&done, action, key.into(), answer, start_ns);
-        done.into()
+        let retried = self.retry(&action, call).await;
+        self.record(action, key, retried, start_ns)
     }
 
-    /// Executes a login, and attributes later operations to its session. Returns whether it succeeded.
-    pub async fn login<F: Future<Output = Result<Session, Error>>>(
+    /// Executes a login, and attributes it and later operations to its session. Returns whether it succeeded.
+    pub async fn login<F: Attempt>(
         &mut self,
         action: Action,
-        key: impl Into<String>,
+        key: String,
         call: impl Fn(String) -> F,
     ) -> bool {
         let start_ns = self.recorder.now_ns();
-        let done = self.retry(&action, call).await;
-        self.session = done.result.is_ok().then(|| self.recorder.new_session());
-        let answer = |session: &Session| Answer::User { user_id: session.user_id };
-        self.record_write(&done, action, key.into(), answer, start_ns);
-        self.session.is_some()
+        let retried = self.retry(&action, call).await;
+        self.session = retried.result.is_ok().then(|| self.recorder.new_session());
+        self.record(action, key, retried, start_ns).is_ok()
     }
 
-    async fn retry<T, F: Future<Output = Result<T, Error>>>(
-        &self,
-        action: &Action,
-        call: impl Fn(String) -> F,
-    ) -> Retried<T> {
+    async fn retry<F: Attempt>(&self, action: &Action, call: impl Fn(String) -> F) -> Retried {
         let give_up = Instant::now() + RETRY_FOR;
         // Half of the calls run in client sessions, so that both kinds of deduplication meet the faults.
         let numbered = rand::random_bool(0.5).then(|| self.client_sessions.begin());
@@ -192,24 +139,9 @@ impl Driver {
         Retried { unknown: unknown && result.is_err(), result }
     }
 
-    fn record_write<T>(
-        &self,
-        done: &Retried<T>,
-        action: Action,
-        key: String,
-        answer: impl FnOnce(&T) -> Answer,
-        start_ns: u64,
-    ) {
-        let (outcome, answer) = match &done.result {
-            Ok(result) => (Outcome::Ok, answer(result)),
-            Err(error) => (if done.unknown { Outcome::Info } else { Outcome::Fail }, error_answer(error)),
-        };
-        self.record(action, key, answer, outcome, start_ns);
-    }
-
     /// Counts unanswered calls, including refusals that leave the outcome unknown and `purchase_failed`,
     /// which no business rule causes.
-    fn count_error<T>(&self, result: &Result<T, Error>) {
+    fn count_error(&self, result: &Result<Answer, Error>) {
         // An abandoned call might still have been answered.
         if let Err(error) = result
             && !self.give_up.is_cancelled()
@@ -219,10 +151,16 @@ impl Driver {
         }
     }
 
-    fn record(&self, action: Action, key: String, answer: Answer, outcome: Outcome, start_ns: u64) {
+    fn record(&self, action: Action, key: String, retried: Retried, start_ns: u64) -> Done {
+        let (outcome, answer, done) = match retried.result {
+            Ok(answer) => (Outcome::Ok, answer.clone(), Done::Ok(answer)),
+            Err(error) if retried.unknown => (Outcome::Info, error_answer(&error), Done::Unknown),
+            Err(error) => (Outcome::Fail, error_answer(&error), Done::Failed),
+        };
         let end_ns = (outcome != Outcome::Info).then(|| self.recorder.now_ns());
         let Driver { client, session, .. } = *self;
         self.recorder.add(Event { client, session, action, key, answer, outcome, start_ns, end_ns });
+        done
     }
 }
 

@@ -4,22 +4,14 @@
 //! second client, which borrows the buyer's session.
 
 use agora_checker::history::{Action, Answer, LineChange, LineId, LineSeen};
+use agora_clients::SellerClient;
 use agora_clients::model::{DetailedSalePage, OrderPage, Page, Restock};
-use agora_clients::{BuyerClient, ItemId, SellerClient};
+use futures::TryFutureExt;
 use rand::Rng;
 
+use super::account::nothing;
 use super::driver::Driver;
-
-/// A line of an acknowledged purchase.
-#[derive(Debug)]
-pub(super) struct Sold {
-    pub purchase_id: String,
-    pub item: ItemId,
-    /// A client in the session that bought it.
-    pub buyer: BuyerClient,
-    /// That session's number.
-    pub session: Option<u32>,
-}
+use super::market::Sold;
 
 /// Makes two changes to the line, which may conflict, and reads it back.
 pub(super) async fn fulfill(sold: &Sold, selling: &Driver, seller: &SellerClient, buying: &mut Driver) {
@@ -65,16 +57,17 @@ impl Line<'_> {
     async fn change(&self, change: &LineChange) {
         let (Sold { purchase_id, item, buyer, .. }, seller) = (self.sold, self.seller);
         let call = |key: String| async move {
-            match change {
+            let changed = match change {
                 LineChange::Cancel => buyer.with_key(key).cancel(purchase_id, *item).await,
                 LineChange::Ship(note) => seller.with_key(key).ship(purchase_id, *item, Some(note)).await,
                 LineChange::Refund(restock) => {
                     seller.with_key(key).refund(purchase_id, *item, *restock).await
                 }
-            }
+            };
+            changed.map(nothing)
         };
         let driver = if *change == LineChange::Cancel { self.buying } else { self.selling };
-        driver.write(change.action(), self.key(), call, |_| Answer::Nothing).await;
+        driver.write(change.action(), self.key(), call).await;
     }
 
     /// Like [`Self::read_as_seller`], it shows nothing if the line is no longer on the first page.
@@ -85,19 +78,18 @@ impl Line<'_> {
             let line = order.lines.iter().find(|it| it.line.item_id == *item)?;
             Some(LineSeen::new(&line.state, order.ship_to.as_ref()).answer())
         };
-        let answer = |page: &OrderPage| seen(page).unwrap_or(Answer::Nothing);
-        self.buying.read(Action::GetKeyword, self.key(), buyer.orders(&Page::default()), answer).await;
+        let answer = |page| seen(&page).unwrap_or(Answer::Nothing);
+        self.buying.read(Action::GetKeyword, self.key(), buyer.orders(&Page::default()).map_ok(answer)).await;
     }
 
     async fn read_as_seller(&self) {
         let (Sold { purchase_id, item, .. }, first) = (self.sold, Page::default());
-        let answer = |page: &DetailedSalePage| {
+        let answer = |page: DetailedSalePage| {
             let sale =
                 page.sales.iter().find(|it| it.sale.purchase_id == *purchase_id && it.sale.item_id == *item);
             sale.map_or(Answer::Nothing, |it| LineSeen::new(&it.state, it.ship_to.as_ref()).answer())
         };
-        self.selling
-            .read(Action::GetKeyword, self.key(), self.seller.detailed_sales(None, &first), answer)
-            .await;
+        let call = self.seller.detailed_sales(None, &first).map_ok(answer);
+        self.selling.read(Action::GetKeyword, self.key(), call).await;
     }
 }

@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agora_clients::ItemId;
 use agora_clients::model::{Page, Search};
+use agora_clients::{BuyerClient, ItemId};
 use agora_workload::shoppers::Catalog;
 use parking_lot::{Mutex, RwLock};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-
-use super::fulfillment::Sold;
 
 /// Bound on announced items. Later ones are still found by search.
 const KNOWN_MAX: usize = 10_000;
@@ -44,6 +42,17 @@ pub(super) enum Supply {
     Plenty,
     /// Sells out.
     Scarce,
+}
+
+/// A line of an acknowledged purchase.
+#[derive(Debug)]
+pub(super) struct Sold {
+    pub purchase_id: String,
+    pub item: ItemId,
+    /// A client in the session that bought it.
+    pub buyer: BuyerClient,
+    /// That session's number.
+    pub session: Option<u32>,
 }
 
 impl Market {

@@ -2,16 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use agora_checker::history::{Action, Answer};
+use agora_checker::history::Action;
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Error, Failure};
 use agora_db_client::{CallError, Customer, Database};
 use agora_proto::common::Role;
 use agora_proto::customer::SetDisabled;
+use futures::TryFutureExt;
 use tokio_util::sync::CancellationToken;
 
+use super::account::{PASSWORD, Setup, client_options, nothing, switch_frontend};
 use super::driver::Driver;
-use super::{PASSWORD, Place, account, client_options};
 
 const CHANGED: &str = "changed-password";
 /// A visit runs Argon2 a dozen times.
@@ -32,23 +33,17 @@ impl std::fmt::Debug for Visitor {
 }
 
 impl Visitor {
-    pub fn set_up(driver: Driver, place: &Place) -> anyhow::Result<Self> {
-        Ok(Visitor {
-            client: account::buyer_client(&driver, place)?,
-            driver,
-            run: place.run.clone(),
-            operator: None,
-            visits: 0,
-        })
+    pub fn set_up(setup: &mut Setup) -> anyhow::Result<Self> {
+        let (driver, run) = (setup.driver(), setup.place.run.clone());
+        Ok(Visitor { client: setup.client(&driver)?, driver, run, operator: None, visits: 0 })
     }
 
-    pub async fn run(mut self, stop: CancellationToken) -> Self {
-        while self.driver.think(&stop).await {
+    pub async fn run(&mut self, stop: &CancellationToken) {
+        while self.driver.think(stop).await {
             self.visits += 1;
-            self.visit(&format!("visitor-{}-{}", self.run, self.visits), &stop).await;
+            self.visit(&format!("visitor-{}-{}", self.run, self.visits), stop).await;
             stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await;
         }
-        self
     }
 
     async fn visit(&self, username: &str, stop: &CancellationToken) {
@@ -70,7 +65,7 @@ impl Visitor {
         let suspension = if self.operator.is_some() { &suspension[..] } else { &[] };
         let closing = [(CloseAccount, true), (TryPassword(new()), false)];
         for (action, succeeds) in &[&opening, suspension, &closing].concat() {
-            account::switch_frontend(&self.client);
+            switch_frontend(&self.client);
             let call = |key: String| async move {
                 if let (DisableAccount | EnableAccount(_), Some(database)) = (action, &self.operator) {
                     let disabled = *action == DisableAccount;
@@ -88,11 +83,9 @@ impl Visitor {
                     _ => client.close_account(CHANGED).await,
                 }
             };
-            let done = self
-                .driver
-                .write(action.clone(), format!("account:{username}"), call, |()| Answer::Nothing)
-                .await;
-            if done.ok().is_some() != *succeeds || stop.is_cancelled() {
+            let call = |key| call(key).map_ok(nothing);
+            let done = self.driver.write(action.clone(), format!("account:{username}"), call).await;
+            if done.is_ok() != *succeeds || stop.is_cancelled() {
                 return;
             }
         }
