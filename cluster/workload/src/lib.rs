@@ -22,6 +22,7 @@ pub mod canary {
 pub mod internal {
     pub use crate::databases::{connect, connect_with};
     pub use crate::network::start::{Callers, Proxies};
+    pub use crate::shoppers::shop::{sign_up, stock, unique_name};
 
     /// Whether this build is fit for measurements. The builds of the demo and of the tests are not.
     pub const IS_OPTIMIZED: bool =

@@ -11,13 +11,14 @@ use agora_proto::customer::{
     query, response,
 };
 use agora_proto::key_hash;
+use agora_workload::internal::unique_name;
 use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::database::{SETUP_CONCURRENCY, connect, deadline, execute, unexpected};
-use super::workload::{Keys, Op, Workload, concurrently, unique_name};
+use super::workload::{Keys, Op, Workload, concurrently};
 use crate::runner::driver::{Client, Failure};
 
 /// Idle sessions expire, so the client refreshes its own as a frontend would.

@@ -7,13 +7,14 @@ use agora_proto::product::response::Body;
 use agora_proto::product::{
     ChangePrice, Command, Condition, GetItems, Query, RegisterItem, Response, command, query,
 };
+use agora_workload::internal::unique_name;
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 
 use super::database::{SETUP_CONCURRENCY, connect, deadline, unexpected};
 use super::market::{Market, PAGE, Tags, own_tags, preloaded_tags};
 use super::search_reply::SearchReply;
-use super::workload::{Keys, Op, Target, Workload, concurrently, item_name, price_cents, unique_name};
+use super::workload::{Keys, Op, Target, Workload, concurrently, item_name, price_cents};
 use crate::runner::driver::{Client, Failure};
 
 const OWN_ITEMS: usize = 4;

@@ -1,17 +1,18 @@
 //! Buyers and sellers that call the frontends through the client library.
 
-use agora_clients::model::{Condition, NewAccount, NewItem, Page, Search};
+use agora_clients::model::{Condition, NewItem, Page, Search};
 use agora_clients::{
     BuyerClient, Cents, Client as Api, ClientOptions, Error, ItemId, Role, SellerClient, Start,
 };
 use agora_process::{ClusterFile, Endpoint, Tls};
 use agora_proto::limits::UNITS_MAX;
+use agora_workload::internal::{sign_up, stock};
 use agora_workload::shoppers::card;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use rand::random_range;
 
-use super::workload::{Keys, Op, Workload, concurrently, item_name, price_cents, unique_name};
+use super::workload::{Keys, Op, Workload, concurrently, item_name, price_cents};
 use crate::runner::driver::{Client, Failure};
 
 /// Low, because each account costs the frontends a password hash.
@@ -44,24 +45,21 @@ pub struct Seller {
 pub async fn buyers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Buyer>> {
     let Workload { op, keys, clients, has_hot_item, .. } = *workload;
     let seller: SellerClient = connect(file, &file.seller, 1)?.remove(0);
-    let (seller_id, mut items) = (sign_up(&seller).await?, Vec::new());
-    for n in 0..SHOP_ITEMS {
-        let item = NewItem {
-            name: format!("Load {n}"),
-            category: SHOP_CATEGORY,
-            keywords: [n, n + 1].map(keyword).into(),
-            condition: Condition::New,
-            price: Cents(100 + n as u64),
-            quantity: UNITS_MAX,
-        };
-        items.push(seller.register_item(&item).await?.item_id);
-    }
+    let item = |n: usize| NewItem {
+        name: format!("Load {n}"),
+        category: SHOP_CATEGORY,
+        keywords: [n, n + 1].map(keyword).into(),
+        condition: Condition::New,
+        price: Cents(100 + n as u64),
+        quantity: UNITS_MAX,
+    };
+    let (seller_id, mut items) = stock(&seller, "load", (0..SHOP_ITEMS).map(item).collect()).await?;
     if has_hot_item {
         items.truncate(1);
     }
     let apis: Vec<BuyerClient> = connect(file, &file.buyer, clients)?;
     let buyers = apis.into_iter().zip(items.into_iter().cycle()).map(|(api, item)| async move {
-        sign_up(&api).await?;
+        sign_up(&api, "load").await?;
         api.add_to_cart(item, 5).await?;
         Ok(Buyer { api, item, seller_id, op, keys, step: 0 })
     });
@@ -71,7 +69,7 @@ pub async fn buyers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Buyer
 pub async fn sellers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Seller>> {
     let Workload { name_bytes, keys, .. } = *workload;
     let sellers = connect(file, &file.seller, workload.clients)?.into_iter().map(|api| async move {
-        sign_up(&api).await?;
+        sign_up(&api, "load").await?;
         Ok(Seller { item: list(&api, name_bytes).await?, api, name_bytes, keys })
     });
     concurrently(SETUP_CONCURRENCY, sellers).await
@@ -88,13 +86,6 @@ fn connect<R: Role>(file: &ClusterFile, frontends: &[Endpoint], count: usize) ->
     };
     let pools = (0..urls.len().min(count)).map(pool).collect::<Result<Vec<_>, _>>()?;
     Ok(pools.iter().cycle().take(count).map(Api::sibling).collect())
-}
-
-async fn sign_up<R: Role>(api: &Api<R>) -> Result<u64> {
-    let username = unique_name();
-    let id = api.create_account(&NewAccount::new(&username, "password", "load")).await?;
-    api.login(&username, "password").await?;
-    Ok(id)
 }
 
 async fn list(api: &SellerClient, name_bytes: usize) -> Result<ItemId, Error> {

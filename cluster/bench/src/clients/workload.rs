@@ -124,10 +124,6 @@ pub fn item_name(bytes: usize) -> String {
     (0..characters).map(character).collect()
 }
 
-pub fn unique_name() -> String {
-    uuid::Uuid::new_v4().simple().to_string()
-}
-
 pub fn price_cents() -> u64 {
     random_range(100..10_000)
 }

@@ -1,19 +1,15 @@
 //! A buyer: searches, fills and saves a cart, buys, reads its history and gives feedback.
 
-use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Error, ItemId};
 use rand::rngs::StdRng;
-use uuid::Uuid;
 
 use super::call::BuyerCall;
 use super::function::Function;
-use super::shop::{PASSWORD, Shop};
+use super::shop::{Account, Shop};
 
 #[derive(Debug)]
 pub struct Buyer {
-    client: BuyerClient,
-    username: String,
-    pub created: bool,
+    pub account: Account<agora_clients::Buyer>,
     shop: Shop,
     /// Items known to be in the cart.
     cart: Vec<ItemId>,
@@ -25,16 +21,16 @@ impl Buyer {
     pub fn new(shop: &Shop, first: usize) -> Result<Self, Error> {
         let client = BuyerClient::new(shop.buyer_servers.clone(), shop.profile.client_options(first))?;
         let (username, cart, saved) = Default::default();
-        Ok(Buyer { client, username, created: false, shop: shop.clone(), cart, saved })
+        Ok(Buyer { account: Account { client, username }, shop: shop.clone(), cart, saved })
     }
 
     /// Replaces a call whose precondition does not hold.
     pub fn substitute(&self, wanted: Function) -> Function {
         match wanted {
             Function::CreateBuyer => wanted,
-            _ if !self.created => Function::CreateBuyer,
+            _ if self.account.username.is_none() => Function::CreateBuyer,
             Function::LoginBuyer => wanted,
-            _ if self.client.token().is_none() => Function::LoginBuyer,
+            _ if self.account.client.token().is_none() => Function::LoginBuyer,
             Function::RemoveCart | Function::MakePurchase if self.cart.is_empty() => Function::AddToCart,
             Function::MakePurchase if !self.shop.admit_purchase() => Function::ClearCart,
             wanted => wanted,
@@ -42,16 +38,11 @@ impl Buyer {
     }
 
     pub async fn call(&mut self, function: Function, random: &mut StdRng) -> Result<(), Error> {
-        let client = &self.client;
+        let client = &self.account.client;
         match function {
-            Function::CreateBuyer => {
-                // A failed attempt may have registered the previous name.
-                self.username = Uuid::new_v4().simple().to_string();
-                client.create_account(&NewAccount::new(&self.username, PASSWORD, "A buyer")).await?;
-                self.created = true;
-            }
+            Function::CreateBuyer => _ = self.account.create("A buyer").await?,
             Function::LoginBuyer => {
-                client.login(&self.username, PASSWORD).await?;
+                self.account.log_in().await?;
                 self.cart.clone_from(&self.saved);
             }
             Function::LogoutBuyer => client.logout().await?,

@@ -8,7 +8,7 @@ mod call;
 mod function;
 mod script;
 mod seller;
-mod shop;
+pub(crate) mod shop;
 mod shopper;
 
 pub use call::{BuyerCall, Catalog, Reply, card};

@@ -1,14 +1,13 @@
 //! A seller: lists, reads and removes items, and changes their prices and quantities.
 
-use agora_clients::model::{Condition, NewAccount, NewItem, Page};
+use agora_clients::model::{Condition, NewItem, Page};
 use agora_clients::{Cents, Error, ItemId, SellerClient};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use uuid::Uuid;
 
 use super::function::Function;
-use super::shop::{PASSWORD, Profile, Shop};
+use super::shop::{Account, Profile, Shop, unique_name};
 
 /// A demo's sellers keep few items, in a separate category, because they vanish too fast for a person to buy.
 const DEMO_ITEMS_MAX: usize = 3;
@@ -18,32 +17,24 @@ const WORDS: [&str; 8] = ["lamp", "desk", "tea", "book", "chair", "cup", "pen", 
 
 #[derive(Debug)]
 pub struct Seller {
-    client: SellerClient,
-    username: String,
+    pub account: Account<agora_clients::Seller>,
     profile: Profile,
-    pub created: bool,
     items: Vec<ItemId>,
 }
 
 impl Seller {
     pub fn new(shop: &Shop, first: usize) -> Result<Self, Error> {
         let client = SellerClient::new(shop.seller_servers.clone(), shop.profile.client_options(first))?;
-        Ok(Seller {
-            client,
-            username: String::new(),
-            profile: shop.profile,
-            created: false,
-            items: Vec::new(),
-        })
+        Ok(Seller { account: Account { client, username: None }, profile: shop.profile, items: Vec::new() })
     }
 
     /// Replaces a call whose precondition does not hold.
     pub fn substitute(&self, wanted: Function) -> Function {
         match wanted {
             Function::CreateSeller => wanted,
-            _ if !self.created => Function::CreateSeller,
+            _ if self.account.username.is_none() => Function::CreateSeller,
             Function::LoginSeller => wanted,
-            _ if self.client.token().is_none() => Function::LoginSeller,
+            _ if self.account.client.token().is_none() => Function::LoginSeller,
             Function::RemoveItem | Function::ChangePrice | Function::UpdateUnits if self.items.is_empty() => {
                 Function::AddItem
             }
@@ -55,15 +46,10 @@ impl Seller {
     }
 
     pub async fn call(&mut self, function: Function, random: &mut StdRng) -> Result<(), Error> {
-        let client = &self.client;
+        let client = &self.account.client;
         match function {
-            Function::CreateSeller => {
-                // A failed attempt may have registered the previous name.
-                self.username = Uuid::new_v4().simple().to_string();
-                client.create_account(&NewAccount::new(&self.username, PASSWORD, "A seller")).await?;
-                self.created = true;
-            }
-            Function::LoginSeller => drop(client.login(&self.username, PASSWORD).await?),
+            Function::CreateSeller => _ = self.account.create("A seller").await?,
+            Function::LoginSeller => self.account.log_in().await?,
             Function::LogoutSeller => client.logout().await?,
             Function::GetSellerRating => client.rating().await.map(|_| ())?,
             Function::AddItem => {
@@ -97,7 +83,7 @@ fn new_item(profile: Profile, random: &mut StdRng) -> NewItem {
     let mut word = || WORDS.get(random.random_range(0..WORDS.len())).copied().unwrap_or("lamp").to_owned();
     let keywords = vec![word(), word()];
     let item = NewItem {
-        name: Uuid::new_v4().simple().to_string(),
+        name: unique_name(),
         category: random.random_range(1..=CATEGORIES),
         keywords,
         condition: if random.random() { Condition::New } else { Condition::Used },

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agora_clients::model::{Condition, NewAccount, NewItem, Search};
-use agora_clients::{Cents, ClientOptions, Error, ItemId, SellerClient, Start};
+use agora_clients::{Cents, Client, ClientOptions, Error, ItemId, Role, SellerClient, Start};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::call::Catalog;
 
-pub const PASSWORD: &str = "a password of some length";
+const PASSWORD: &str = "a password of some length";
 const ITEMS: usize = 50;
 const UNITS: u64 = 1_000_000;
 /// The databases keep every purchase, so an unattended demo must stop buying.
@@ -86,6 +86,53 @@ impl Profile {
     }
 }
 
+/// A name that no other account or item has.
+pub fn unique_name() -> String {
+    Uuid::new_v4().simple().to_string()
+}
+
+/// A client, and the username of its account once it has one.
+#[derive(Debug)]
+pub(super) struct Account<R: Role> {
+    pub client: Client<R>,
+    pub username: Option<String>,
+}
+
+impl<R: Role> Account<R> {
+    /// Each attempt takes a new name, because a failed one may have registered its own.
+    pub async fn create(&mut self, display_name: &str) -> Result<u64, Error> {
+        let username = unique_name();
+        let id = self.client.create_account(&NewAccount::new(&username, PASSWORD, display_name)).await?;
+        self.username = Some(username);
+        Ok(id)
+    }
+
+    pub async fn log_in(&self) -> Result<(), Error> {
+        self.client.login(self.username.as_deref().unwrap_or_default(), PASSWORD).await.map(drop)
+    }
+}
+
+/// Creates an account, logs the client in, and returns the user's id.
+pub async fn sign_up<R: Role>(client: &Client<R>, display_name: &str) -> Result<u64, Error> {
+    // A clone shares its session with the original.
+    let mut account = Account { client: client.clone(), username: None };
+    let id = account.create(display_name).await?;
+    account.log_in().await.map(|()| id)
+}
+
+/// Signs up a seller of this name, and lists its items. Returns the seller's id and theirs.
+pub async fn stock(
+    client: &SellerClient,
+    name: &str,
+    items: Vec<NewItem>,
+) -> Result<(u64, Vec<ItemId>), Error> {
+    let (seller_id, mut ids) = (sign_up(client, name).await?, Vec::new());
+    for item in &items {
+        ids.push(client.register_item(item).await?.item_id);
+    }
+    Ok((seller_id, ids))
+}
+
 /// A stocked shop, and the frontends that lead to it.
 #[derive(Clone, Debug)]
 pub struct Shop {
@@ -108,13 +155,7 @@ impl Shop {
         profile: Profile,
     ) -> Result<Self, Error> {
         let client = SellerClient::new(seller_servers.clone(), ClientOptions::default())?;
-        let username = Uuid::new_v4().simple().to_string();
-        let seller_id = client.create_account(&NewAccount::new(&username, PASSWORD, "The shop")).await?;
-        client.login(&username, PASSWORD).await?;
-        let mut items = Vec::new();
-        for item in profile.stock() {
-            items.push(client.register_item(&item).await?.item_id);
-        }
+        let (seller_id, items) = stock(&client, "The shop", profile.stock()).await?;
         Ok(Shop { seller_servers, buyer_servers, profile, items, seller_id, purchases: Arc::default() })
     }
 

@@ -63,8 +63,8 @@ impl Shopper {
     /// Replaces the script with one of about this many calls. It starts a new session, and keeps the account.
     pub fn plan(&mut self, calls: usize) {
         let (behaviour, has_account) = match &self.client {
-            Client::Seller(seller) => (&SELLER, seller.created),
-            Client::Buyer(buyer) => (&BUYER, buyer.created),
+            Client::Seller(seller) => (&SELLER, seller.account.username.is_some()),
+            Client::Buyer(buyer) => (&BUYER, buyer.account.username.is_some()),
         };
         let mut script = script(behaviour, calls, &mut self.random);
         script.retain(|function| !has_account || *function != behaviour.create);
