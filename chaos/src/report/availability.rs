@@ -75,9 +75,6 @@ pub struct FaultGap {
     pub alone_ms: BTreeMap<&'static str, f64>,
 }
 
-pub(super) const OVERLAP_NOTE: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
-    brackets: the longest gap that overlapped this kind alone.";
-
 impl FaultGap {
     /// Formats a table cell as `ms (alone_ms)`.
     pub(super) fn cell(&self, operations: &str) -> String {
@@ -106,22 +103,6 @@ const FINANCIAL: &str = "financial";
 /// A gap up to this long after recovery is still attributed to the fault.
 const AFTERMATH_NS: u64 = 2_000 * MILLISECOND_NS;
 
-/// Cumulative counts by latency.
-#[derive(Default)]
-struct LatencyBuckets {
-    in_100_ms: u64,
-    in_1_s: u64,
-    ever: u64,
-}
-
-impl LatencyBuckets {
-    fn add(&mut self, took_ns: u64) {
-        self.in_100_ms += u64::from(took_ns <= 100 * MILLISECOND_NS);
-        self.in_1_s += u64::from(took_ns <= 1_000 * MILLISECOND_NS);
-        self.ever += 1;
-    }
-}
-
 impl Availability {
     /// Computes statistics for the operations that began in `from_ns..to_ns`.
     #[must_use]
@@ -129,31 +110,24 @@ impl Availability {
         let within = |event: &&Event| (from_ns..to_ns).contains(&event.start_ns);
         let events: Vec<&Event> = history.iter().filter(within).collect();
         let mut figures = Availability { operations: events.len() as u64, ..Availability::default() };
-        let (mut answered, mut succeeded) = (LatencyBuckets::default(), LatencyBuckets::default());
-        for event in &events {
-            let took_ns = event.end_ns.map_or(u64::MAX, |end| end.saturating_sub(event.start_ns));
-            if figures.count(event) {
-                answered.add(took_ns);
-            }
-            if event.is_ok() {
-                succeeded.add(took_ns);
-            }
-        }
-        let share = |count: u64| if events.is_empty() { 0.0 } else { count as f64 / events.len() as f64 };
-        figures.succeeded_within_100_ms = share(succeeded.in_100_ms);
-        figures.succeeded_within_1_s = share(succeeded.in_1_s);
-        figures.succeeded = share(succeeded.ever);
-        figures.answered_within_100_ms = share(answered.in_100_ms);
-        figures.answered_within_1_s = share(answered.in_1_s);
-        figures.answered = share(answered.ever);
+        events.iter().for_each(|event| figures.count(event));
+        let share = |counts: fn(&Event) -> bool, within_ms: u64| {
+            let took_ns =
+                |event: &Event| event.end_ns.map_or(u64::MAX, |end| end.saturating_sub(event.start_ns));
+            let in_time = events.iter().filter(|it| took_ns(it) <= within_ms.saturating_mul(MILLISECOND_NS));
+            in_time.filter(|event| counts(event)).count() as f64 / events.len().max(1) as f64
+        };
+        let shares = |counts| [100, 1_000, u64::MAX].map(|within_ms| share(counts, within_ms));
+        [figures.succeeded_within_100_ms, figures.succeeded_within_1_s, figures.succeeded] =
+            shares(Event::is_ok);
+        [figures.answered_within_100_ms, figures.answered_within_1_s, figures.answered] = shares(is_answered);
         figures.longest_gaps =
             KINDS.iter().map(|kind| gap(kind.name, &successes(&events, *kind, from_ns, to_ns))).collect();
         figures.gaps_by_fault = gaps_by_fault(&events, bars, from_ns, to_ns);
         figures
     }
 
-    /// Counts an event, and returns whether it got a response.
-    fn count(&mut self, event: &Event) -> bool {
+    fn count(&mut self, event: &Event) {
         let text = match &event.answer {
             Answer::Refused { code } => Some(code.clone()),
             // Strip the attempts and the duration, which vary.
@@ -169,8 +143,11 @@ impl Availability {
             (Outcome::Fail, _) => self.failed += 1,
             (Outcome::Info, _) => self.unknown += 1,
         }
-        matches!((event.outcome, &event.answer), (Outcome::Ok, _) | (Outcome::Fail, Answer::Refused { .. }))
     }
+}
+
+fn is_answered(event: &Event) -> bool {
+    matches!((event.outcome, &event.answer), (Outcome::Ok, _) | (Outcome::Fail, Answer::Refused { .. }))
 }
 
 pub(crate) fn is_product_write(action: &Action) -> bool {
@@ -297,6 +274,51 @@ impl AttributedGaps {
 fn gap(of: &'static str, gaps: &Gaps<u64>) -> Gap {
     let longest = gaps.longest();
     Gap { of, ms: longest.length() as f64 / 1e6, at_s: longest.from as f64 / 1e9 }
+}
+
+/// The target number of buckets, whatever the run's length.
+const STEPS: u64 = 1_200;
+const STEP_NS_MIN: u64 = 100_000_000;
+
+/// Operation counts in equal time buckets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Course {
+    /// The width of a bucket.
+    pub step_ns: u64,
+    /// The buckets.
+    pub steps: Vec<Counts>,
+}
+
+/// The counts of one bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Counts {
+    /// Successes, by response time.
+    pub ok: u64,
+    /// Business-rule refusals, by call time.
+    pub refused: u64,
+    /// Failures and unknown outcomes, by call time.
+    pub failed: u64,
+}
+
+impl Course {
+    /// Buckets a history up to `end_ns`.
+    #[must_use]
+    pub fn of(history: &[Event], end_ns: u64) -> Self {
+        let step_ns = (end_ns / STEPS).max(STEP_NS_MIN);
+        let count = usize::try_from(end_ns / step_ns + 1).unwrap_or(usize::MAX);
+        let mut steps = vec![Counts::default(); count];
+        for event in history {
+            let at_ns = event.end_ns.filter(|_| event.is_ok()).unwrap_or(event.start_ns);
+            let step = usize::try_from(at_ns / step_ns).ok().and_then(|step| steps.get_mut(step));
+            let Some(step) = step else { continue };
+            match (event.outcome, &event.answer) {
+                (Outcome::Ok, _) => step.ok += 1,
+                (Outcome::Fail, Answer::Refused { .. }) => step.refused += 1,
+                (Outcome::Fail | Outcome::Info, _) => step.failed += 1,
+            }
+        }
+        Course { step_ns, steps }
+    }
 }
 
 #[cfg(test)]

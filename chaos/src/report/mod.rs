@@ -1,11 +1,9 @@
 //! A run's report, as text, JSON and HTML.
 
 mod availability;
-mod html;
 mod picture;
-mod print;
 mod program;
-mod time_series;
+mod render;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,11 +16,10 @@ use serde::Serialize;
 
 use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan, PlanName, Schedule};
 
-pub use availability::{Availability, FaultGap, Gap};
+pub use availability::{Availability, Counts, Course, FaultGap, Gap};
 pub(crate) use availability::{is_customer_write, is_product_write};
-pub use print::{print, print_checks};
 pub use program::Program;
-pub use time_series::{Counts, Course};
+pub use render::{print, print_checks};
 
 /// A run's verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -147,7 +144,7 @@ impl Report {
     }
 
     pub(crate) fn write_page_as(&self, plan: PlanName, mut file: &File) -> std::io::Result<()> {
-        file.write_all(html::page(self, plan).as_bytes())
+        file.write_all(render::page(self, plan).as_bytes())
     }
 
     /// [`Report::write`] with the plan's refinements.

@@ -2,19 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use agora_workload::report::{ACCENT, ALARM, Area, COLOURS, Chart, INK, Plot, axes, picture, text};
+use agora_workload::internal::{Axis, Color, Mark, Panel, RGBColor, draw};
+use agora_workload::report::{ACCENT, ALARM, COLOURS, Chart};
 use anyhow::Result;
-use maud::html;
-use plotters::prelude::*;
-use plotters::style::text_anchor::{HPos, Pos, VPos};
 
-use super::time_series::{Counts, Course};
+use super::availability::{Counts, Course};
 use crate::faults::{Bar, Entry, Fault, Happening};
 
-const NAMES_WIDTH: u32 = 96;
-const TITLE_HEIGHT: u32 = 26;
-const AXIS_HEIGHT: u32 = 22;
-const LANE_HEIGHT: u32 = 13;
+const LANE_HEIGHT: u32 = 14;
 
 /// A chart's title, height, colour and figure.
 type Rate = (&'static str, u32, RGBColor, fn(&Counts) -> u64);
@@ -60,38 +55,21 @@ fn family(fault: Fault) -> (&'static str, RGBColor) {
 impl Picture<'_> {
     pub fn draw(&self) -> Result<Chart> {
         let (families, processes) = self.faults();
-        let mut groups = vec![
+        let groups = [
             ("Faults by family", families),
             ("Faults by process", processes),
             ("Leader of each product term", self.leaders("product term")),
             ("Coordinator of each customer epoch", self.leaders("customer epoch")),
         ];
-        groups.retain(|(_, lanes)| !lanes.is_empty());
-        let lane_heights = groups.iter().map(|(_, lanes)| LANE_HEIGHT * lanes.len() as u32);
-        let heights = RATES.iter().map(|(_, height, ..)| *height).chain(lane_heights);
-        let bottoms = heights.scan(0, |bottom, height| {
-            *bottom += TITLE_HEIGHT + height + AXIS_HEIGHT;
-            Some(*bottom)
-        });
-        let bottoms: Vec<u32> = bottoms.collect();
-        let mut tooltips = String::new();
-        let svg = picture(bottoms.last().copied().unwrap_or_default(), |area| {
-            let mut panels = area.split_by_breakpoints([0; 0], &bottoms).into_iter();
-            for (rate, panel) in RATES.into_iter().zip(&mut panels) {
-                self.rate(&panel, rate)?;
-            }
-            for ((title, lanes), panel) in groups.iter().zip(panels) {
-                tooltips += &self.lanes(&panel, title, lanes)?;
-            }
-            Ok(())
-        })?;
+        let lanes = groups.into_iter().filter(|(_, lanes)| !lanes.is_empty());
+        let mut panels = Vec::from(RATES.map(|rate| self.rate(rate)));
+        panels.extend(lanes.map(|(title, lanes)| self.lanes(title, lanes)));
         Ok(Chart {
             name: "timeline".into(),
             title: "The whole run".into(),
             caption: "A fault's bar is lighter while the process recovers. Shades alternate between terms. \
                 Point at a process's bar for details.",
-            // Plotters has no tooltips, so they are a layer on top.
-            svg: svg.replace("</svg>", &(tooltips + "</svg>")),
+            svg: draw(&[], 1, &panels)?,
         })
     }
 
@@ -150,73 +128,40 @@ impl Picture<'_> {
         at_ns.min(self.end_ns) as f64 / self.unit().1
     }
 
-    /// An empty chart over the whole run, with up to `ticks` rates on its vertical axis.
-    fn plot<'a, 'svg>(
-        &self,
-        area: &'a Area<'svg>,
-        title: &str,
-        top: f64,
-        ticks: usize,
-    ) -> Result<Plot<'a, 'svg>> {
-        let bold = text(13).font.style(FontStyle::Bold).color(&INK);
-        area.draw_text(title, &bold, (NAMES_WIDTH as i32, 8))?;
-        let mut plot = ChartBuilder::on(area)
-            .margin_top(TITLE_HEIGHT)
-            .margin_right(24)
-            .x_label_area_size(AXIS_HEIGHT)
-            .y_label_area_size(NAMES_WIDTH)
-            .build_cartesian_2d(0.0..self.x(self.end_ns).max(1.0), 0.0..top)?;
-        axes(&mut plot)
-            .x_labels(13)
-            .y_labels(ticks)
-            .x_label_formatter(&|x| format!("{} {}", (x * 10.0).round() / 10.0, self.unit().0))
-            .y_label_formatter(&|rate| format!("{rate:.0}/s"))
-            .draw()?;
-        Ok(plot)
+    fn time_axis(&self) -> Axis {
+        let label = |x: f64| format!("{} {}", (x * 10.0).round() / 10.0, self.unit().0);
+        Axis::linear(0.0..self.x(self.end_ns).max(1.0), 13, &label)
     }
 
-    fn rate(&self, area: &Area, (title, height, colour, count): Rate) -> Result<()> {
+    fn rate(&self, (title, height, colour, count): Rate) -> Panel {
         let Course { step_ns, steps } = self.course;
         let point = |(step, counts)| {
             (self.x(step_ns * step as u64 + step_ns / 2), count(counts) as f64 * 1e9 / *step_ns as f64)
         };
         let line: Vec<(f64, f64)> = steps.iter().enumerate().map(point).collect();
         let top = line.iter().map(|(_, rate)| *rate).fold(2.0, f64::max) * 1.05;
-        let mut plot = self.plot(area, title, top, 2 + height as usize / 30)?;
-        let outline = [&line[..], &[(self.x(self.end_ns), 0.0), (0.0, 0.0)]].concat();
-        plot.draw_series([Polygon::new(outline, colour.mix(0.2))])?;
-        plot.draw_series(LineSeries::new(line, colour))?;
-        Ok(())
+        let mut panel =
+            Panel::new(title, height, self.time_axis(), Axis::rate(top, 2 + height as usize / 30));
+        panel.add(
+            Mark::Fill,
+            colour.mix(0.2),
+            [&line[..], &[(self.x(self.end_ns), 0.0), (0.0, 0.0)]].concat(),
+        );
+        panel.add(Mark::Line(1), colour, line);
+        panel
     }
 
-    /// Returns the SVG of the tooltips.
-    fn lanes(&self, area: &Area, title: &str, lanes: &Lanes) -> Result<String> {
-        let plot = self.plot(area, title, 1.0, 0)?;
-        let pixel = |at_ns| plot.backend_coord(&(self.x(at_ns), 0.0)).0;
-        let label = text(11).pos(Pos::new(HPos::Right, VPos::Top));
-        let mut tooltips = String::new();
-        for (lane, (name, spans)) in (0..).zip(lanes) {
-            let (y, height) = ((TITLE_HEIGHT + LANE_HEIGHT * lane) as i32, LANE_HEIGHT as i32 - 3);
-            area.draw_text(name, &label, (NAMES_WIDTH as i32 - 8, y + 1))?;
-            for span in spans {
-                let from = pixel(span.from_ns);
-                // In an hour's run most faults are shorter than a pixel.
-                let [to, end] = [span.to_ns, span.fades_ns].map(|at_ns| pixel(at_ns).max(from + 1));
-                area.draw(&Rectangle::new([(from, y), (to, y + height)], span.colour.filled()))?;
-                if end > to {
-                    area.draw(&Rectangle::new([(to, y), (end, y + height)], span.colour.mix(0.35).filled()))?;
-                }
-                if let Some(tooltip) = &span.tooltip {
-                    let target = html! {
-                        rect x=(from) y=(area.get_base_pixel().1 + y) width=(end - from) height=(height) opacity="0" {
-                            title { (tooltip.trim_start()) }
-                        }
-                    };
-                    tooltips += &target.into_string();
-                }
+    fn lanes(&self, title: &str, lanes: Lanes) -> Panel {
+        let height = LANE_HEIGHT * lanes.len() as u32;
+        let mut panel = Panel::new(title, height, self.time_axis(), Axis::rows(lanes.keys()));
+        for (lane, spans) in (0_u32..).map(f64::from).zip(lanes.into_values()) {
+            for Span { from_ns, to_ns, fades_ns, colour, tooltip } in spans {
+                let until = |end_ns| vec![(self.x(from_ns), lane - 0.36), (self.x(end_ns), lane + 0.36)];
+                panel.add(Mark::Bar(tooltip), colour.mix(0.35), until(fades_ns));
+                panel.add(Mark::Bar(None), colour, until(to_ns));
             }
         }
-        Ok(tooltips)
+        panel
     }
 }
 

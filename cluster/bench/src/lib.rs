@@ -4,7 +4,7 @@
 //!
 //! - `runner`: starts and stops clusters, handles interruption, drives clients and records their calls;
 //! - `clients`: the workloads;
-//! - `report`: statistics, tables, and output as text, Markdown and JSON;
+//! - `report`: statistics, and output to the terminal and to files;
 //! - `host`: resource counters from `/proc`.
 //!
 //! A cluster is reached only through its launcher and its public APIs, so it may be of another release.

@@ -1,4 +1,4 @@
-//! The released forms of the link proxies' constructors and of the database clients.
+//! The released forms of the link proxies' constructors, the database clients and a report's table.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::collections::BTreeMap;
@@ -7,6 +7,7 @@ use std::io;
 use agora_db_client::{Database, Schema};
 use agora_net::TlsError;
 use agora_process::ClusterFile;
+use maud::{Markup, Render, html};
 
 use crate::databases;
 use crate::network::Network;
@@ -41,4 +42,16 @@ async fn start(file: &ClusterFile, callers: Callers) -> io::Result<(Network, Vie
 /// Connects to a database at this file's addresses. Fails if TLS is on, and the admin certificate can't be loaded.
 pub fn connect<S: Schema>(file: &ClusterFile) -> Result<Database<S>, TlsError> {
     databases::connect(&file.into())
+}
+
+/// A table whose first column has names, and all others figures.
+pub fn table(header: &[impl Render], rows: impl IntoIterator<Item = Vec<String>>) -> Markup {
+    html! {
+        div.scroll {
+            table {
+                thead { tr { @for name in header { th scope="col" { (name) } } } }
+                tbody { @for row in rows { tr { @for cell in row { td { (cell) } } } } }
+            }
+        }
+    }
 }

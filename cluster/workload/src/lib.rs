@@ -20,8 +20,12 @@ pub mod canary {
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use plotters::style::{Color, RGBColor};
+
     pub use crate::databases::{connect, connect_with};
     pub use crate::network::start::{Callers, Proxies};
+    pub use crate::report::document::{Block, Table, to_html, to_markdown, to_text};
+    pub use crate::report::panels::{Axis, Mark, Panel, draw};
     pub use crate::shoppers::shop::{sign_up, stock, unique_name};
 
     /// Whether this build is fit for measurements. The builds of the demo and of the tests are not.

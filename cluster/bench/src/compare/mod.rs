@@ -9,12 +9,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use agora_workload::internal::Table;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde::Serialize;
 
+use crate::report::Output;
 use crate::report::stats::student_t;
-use crate::report::{Output, Table};
 pub use figures::Figures;
 use figures::{Figure, Measure};
 

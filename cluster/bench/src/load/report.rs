@@ -2,12 +2,13 @@
 
 use agora_admin::out;
 use agora_process::LogStore;
+use agora_workload::internal::Table;
 use serde::Serialize;
 
 use super::kill::Killed;
 use super::resources::Costs;
 use crate::report::stats::{median, round};
-use crate::report::{Table, ms, steal};
+use crate::report::{ms, steal};
 use crate::runner::Rtt;
 use crate::runner::recorder::{Errors, Outcome};
 

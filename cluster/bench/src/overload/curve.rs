@@ -3,15 +3,20 @@
 use std::fmt;
 
 use agora_launcher::Cores;
-use agora_workload::report::Chart;
+use agora_workload::internal::{Axis, Block, Mark, Panel, RGBColor, Table, draw, to_markdown};
+use agora_workload::report::{ALARM, COLOURS, Chart, FAINT};
 use serde::Serialize;
 
-use super::chart::chart;
 use super::step::Step;
-use super::verdict::{Verdict, explain};
+use super::verdict::{OVERLOAD, SHARE_OF_PEAK_MIN, Verdict, explain};
 use crate::clients::Op;
 use crate::report::stats::round;
-use crate::report::{About, Document, Table, figure, ms, name};
+use crate::report::{About, Document, ms, name};
+
+const CAPTION: &str = "Offered load in multiples of capacity, goodput in calls/s. The red line is the goodput \
+    target at three times capacity and above.";
+const REFUSALS: &str =
+    "Refusals are 429 and 503; their latency is measured from the send time. Calls are not retried.";
 
 #[derive(Serialize)]
 pub struct Curve {
@@ -125,19 +130,48 @@ impl Document for Curve {
     const NAME: &str = "overload";
 
     fn charts(&self) -> anyhow::Result<Vec<Chart>> {
-        Ok(vec![chart(&self.op, self.capacity_per_s, &self.steps)?])
+        Ok(vec![Chart {
+            name: "overload".into(),
+            title: format!("Goodput by offered load: {}", self.op),
+            caption: CAPTION,
+            svg: plot(self.capacity_per_s, &self.steps)?,
+        }])
     }
 
     fn pages(&self, charts: &[Chart]) -> Vec<(&'static str, String)> {
-        let (about, notes, table) = (self.about.markdown(), self.notes(), self.table().markdown());
-        let [goodput, refusals] = explain(self.goodput, self.refusals);
-        let mut page = format!(
-            "# Goodput under overload\n\n{about}{notes} Refusals are 429 and 503; their latency is measured \
-             from the send time. Calls are not retried.\n\n- **{goodput}**\n- **{refusals}**\n\n{table}"
-        );
-        page.extend(charts.iter().map(figure));
-        vec![("md", page)]
+        let mut blocks = Vec::from(self.about.blocks());
+        blocks.push(Block::Remark(format!("{} {REFUSALS}", self.notes())));
+        blocks.extend(explain(self.goodput, self.refusals).map(Block::Note));
+        blocks.push(Block::Table(self.table()));
+        blocks.extend(charts.iter().cloned().map(Block::Chart));
+        vec![("md", to_markdown("Goodput under overload", None, &blocks))]
     }
+}
+
+fn plot(capacity: f64, steps: &[Step]) -> anyhow::Result<String> {
+    const GOODPUT: RGBColor = COLOURS[1];
+    const REFUSED: RGBColor = COLOURS[6];
+    let peak = |figure: fn(&Step) -> f64| steps.iter().map(figure).fold(1.0, f64::max);
+    let (goodput, refused) = (peak(|step| step.goodput_per_s), peak(|step| step.refused_per_s));
+    let (end, top) = (peak(|step| step.multiple).max(OVERLOAD) * 1.05, goodput.max(refused) * 1.1);
+    let load = Axis::linear(0.0..end, 11, &|multiple| format!("{multiple} ×"));
+    let mut panel = Panel::new("", 340, load, Axis::rate(top, 11));
+    // Clipped, because the offered load far exceeds the goodput.
+    let last = end.min(top / capacity.max(f64::MIN_POSITIVE));
+    panel.add(Mark::Line(2), FAINT, vec![(0.0, 0.0), (last, last * capacity)]);
+    panel.add(Mark::Line(2), ALARM, [OVERLOAD, end].map(|x| (x, goodput * SHARE_OF_PEAK_MIN)).into());
+    let mut add = |colour, figure: fn(&Step) -> f64| {
+        let mut line: Vec<_> = steps.iter().map(|at| (at.multiple, figure(at))).collect();
+        line.sort_by(|a, b| a.0.total_cmp(&b.0));
+        panel.add(Mark::Dots(3), colour, line.clone());
+        panel.add(Mark::Line(2), colour, line);
+    };
+    add(REFUSED, |step| step.refused_per_s);
+    add(GOODPUT, |step| step.goodput_per_s);
+    let target = &format!("{:.0} % of the peak", SHARE_OF_PEAK_MIN * 100.0);
+    let legend =
+        [("offered", FAINT), ("goodput (within 1 s)", GOODPUT), ("refused", REFUSED), (target, ALARM)];
+    draw(&legend.map(|(name, colour)| (name.to_owned(), colour)), 1, &[panel])
 }
 
 #[cfg(test)]

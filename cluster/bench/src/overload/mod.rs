@@ -4,7 +4,6 @@
 //! the cluster's machine, on its own CPUs if possible. Its CPU use and lag are reported, but the targets make
 //! no allowance for them.
 
-mod chart;
 mod curve;
 mod generator;
 mod http;

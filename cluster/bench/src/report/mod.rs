@@ -1,21 +1,21 @@
 //! How every benchmark presents its result: text for a terminal, JSON, and Markdown with charts.
 
-mod about;
 pub mod stats;
-mod table;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use agora_admin::out;
+use agora_workload::internal::Block;
 use agora_workload::report::Chart;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-pub use about::About;
-pub use table::Table;
+use crate::host;
+use crate::runner::Rtt;
 
 #[derive(Debug, Default, clap::Args)]
 pub struct Output {
@@ -77,11 +77,6 @@ pub trait Document: Serialize + Sized {
     }
 }
 
-/// The Markdown that embeds a chart.
-pub fn figure(chart: &Chart) -> String {
-    format!("\n![{}]({}.svg)\n\n*{}. {}*\n", chart.title, chart.name, chart.title, chart.caption)
-}
-
 /// A bar on standard error that disappears when dropped.
 pub fn progress_bar(length: u64, template: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
@@ -100,4 +95,37 @@ pub fn ms(us: u64, decimals: usize) -> String {
 /// A suffix for a line of figures. Empty if steal time is negligible.
 pub fn steal(percent: Option<f64>) -> String {
     percent.filter(|it| *it >= 1.0).map(|it| format!("   steal {it:.0} %")).unwrap_or_default()
+}
+
+/// The provenance of a report: when, where and by which program it was made.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct About {
+    /// RFC 3339, to the second, UTC.
+    pub date: String,
+    /// CPUs, memory, operating system.
+    pub machine: String,
+    /// The version of the measured program, or its path if it is another build.
+    pub version: String,
+    pub command: String,
+    #[serde(default, skip_serializing_if = "Rtt::is_zero")]
+    pub rtt_ms: Rtt,
+}
+
+impl About {
+    pub fn here(commit: Option<&str>) -> Self {
+        let commit = commit.map(|commit| format!(", commit {commit}")).unwrap_or_default();
+        let profile = if agora_workload::internal::IS_OPTIMIZED { "" } else { ", a development build" };
+        About {
+            date: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
+            machine: host::description(),
+            version: format!("{}{commit}{profile}", env!("CARGO_PKG_VERSION")),
+            command: std::env::args().skip(1).fold("agora".to_owned(), |line, word| line + " " + &word),
+            rtt_ms: Rtt::default(),
+        }
+    }
+
+    pub fn blocks(&self) -> [Block; 2] {
+        let About { date, machine, version, command, .. } = self;
+        [Block::Remark(format!("{date} · {machine} · version {version}")), Block::Code(command.clone())]
+    }
 }

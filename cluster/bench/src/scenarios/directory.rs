@@ -7,8 +7,7 @@ use agora_workload::report::Chart;
 use anyhow::{Context, bail};
 
 use super::charts::charts;
-use super::html::page;
-use super::markdown::markdown;
+use super::render::{markdown, page};
 use super::report::Report;
 use crate::report::Document;
 

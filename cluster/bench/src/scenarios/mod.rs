@@ -1,20 +1,16 @@
 //! `bench scenarios`: sellers and buyers make every API call through the client library while processes die.
 //!
 //! `sweep` repeats `run` for each setting, and `series` persists the results. `report` is their JSON form,
-//! `view` aggregates it, and the other modules render it.
+//! `view` aggregates it, and `charts` and `render` present it.
 
 mod charts;
 mod directory;
-mod html;
-mod markdown;
+mod render;
 mod report;
 mod run;
 mod scenario;
 mod series;
-mod spread;
-mod summary;
 mod sweep;
-mod tables;
 mod view;
 
 use std::path::{Path, PathBuf};
@@ -94,7 +90,7 @@ impl ScenariosArgs {
         let written = builds.iter().try_for_each(|build| build.series.write_report());
         let report = &builds[0].series.report;
         if !report.runs.is_empty() {
-            self.output.print(&tables::text(report));
+            self.output.print(&render::text(report));
             if !report.errors().is_empty() {
                 self.output.print(&format!("\nerrors:{}", report.errors()));
             }

@@ -185,7 +185,7 @@ mod tests {
         assert!(!series.has(&Setting { scenario: Scenario::NoFailure, ..WANTED }));
         let mut once = Report::default();
         once.add(run(Scenario::ProductLeader));
-        assert_eq!(super::super::tables::text(&series.report), super::super::tables::text(&once));
+        assert_eq!(super::super::render::text(&series.report), super::super::render::text(&once));
     }
 
     #[test]

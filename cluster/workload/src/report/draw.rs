@@ -29,6 +29,10 @@ pub const COLOURS: [RGBColor; 8] = [
     RGBColor(148, 103, 40),
 ];
 
+/// The entries in a row of a legend, and its height.
+const PER_ROW: usize = 4;
+const ROW: i32 = 20;
+
 /// A drawing area.
 pub type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
@@ -91,10 +95,7 @@ pub fn text(size: u32) -> TextStyle<'static> {
 /// # Errors
 /// Drawing fails.
 pub fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result<Area<'a>> {
-    const PER_ROW: usize = 4;
-    const ROW: i32 = 20;
-    let rows = names.len().div_ceil(PER_ROW) as i32;
-    let (strip, rest) = area.split_vertically(rows * ROW + 8);
+    let (strip, rest) = area.split_vertically(legend_height(names));
     for (index, (name, colour)) in names.iter().enumerate() {
         let x = 12 + (index % PER_ROW) as i32 * (WIDTH as i32 - 12) / PER_ROW as i32;
         let y = 4 + (index / PER_ROW) as i32 * ROW;
@@ -102,4 +103,8 @@ pub fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result
         strip.draw(&Text::new(name.clone(), (x + 20, y + 2), text(13)))?;
     }
     Ok(rest)
+}
+
+pub(super) fn legend_height(names: &[(String, RGBColor)]) -> u32 {
+    names.len().div_ceil(PER_ROW) as u32 * ROW as u32 + 8
 }

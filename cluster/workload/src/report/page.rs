@@ -55,18 +55,6 @@ pub fn page(title: &str, verdict: &Verdict, body: &Markup) -> String {
     page.into_string()
 }
 
-/// A table whose first column has names, and all others figures.
-pub fn table(header: &[impl Render], rows: impl IntoIterator<Item = Vec<String>>) -> Markup {
-    html! {
-        div.scroll {
-            table {
-                thead { tr { @for name in header { th scope="col" { (name) } } } }
-                tbody { @for row in rows { tr { @for cell in row { td { (cell) } } } } }
-            }
-        }
-    }
-}
-
 impl Render for Chart {
     fn render(&self) -> Markup {
         html! {

@@ -1,34 +1,46 @@
-//! The report as a self-contained HTML page.
+//! The report on the terminal, and as a page that adds the timeline.
 
 use std::collections::BTreeMap;
 
 use agora_checker::check::Check;
-use agora_workload::report::{self as parts, Tone, Verdict, table};
-use maud::{Markup, html};
+use agora_checker::history::Event;
+use agora_workload::internal::{Block, Table, to_html, to_text};
+use agora_workload::report::{Tone, Verdict};
 
-use super::availability::{KINDS, OVERLAP_NOTE};
+use super::availability::KINDS;
 use super::picture::Picture;
 use super::{Availability, Ending, Report};
 use crate::faults::{Happening, PlanName};
+use crate::say::say;
+
+const OVERLAP_NOTE: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
+    brackets: the longest gap that overlapped this kind alone.";
+
+/// Prints a run's summary.
+pub fn print(report: &Report) {
+    say!("\n{}", verdict(report).detail);
+    say!("{}", to_text(&[availability(report), checks(&report.checks), caveats(report)].concat()));
+    say!("{}. Seed {}. Reproduce: {}", report.ending.tell(), report.plan.seed, report.again);
+    say!("({})", report.program);
+}
+
+/// Prints the checks' results, with evidence for violations.
+pub fn print_checks(checks: &[Check]) {
+    say!("{}", to_text(&self::checks(checks)));
+}
 
 pub(super) fn page(report: &Report, plan: PlanName) -> String {
     let end_ns = report.course.step_ns.saturating_mul(report.course.steps.len() as u64);
     let picture = Picture { bars: &report.bars, timeline: &report.timeline, course: &report.course, end_ns };
-    let body = html! {
-        @for caveat in report.caveats() { p.note { "Note: " (caveat) } }
-        @match picture.draw() {
-            Ok(chart) => { (chart) }
-            Err(error) => { p.bad { "The timeline can't be drawn: " (error) } }
-        }
-        (checks(&report.checks))
-        @for check in &report.checks { (violations(check)) }
-        (availability(&report.availability))
-        (events(report))
-        h2 { "Reproduce" }
-        pre { (report.again) }
-        p.about { "Build: " (report.program) "." }
-    };
-    parts::page(&format!("Chaos run, plan {plan}, seed {}", report.plan.seed), &verdict(report), &body)
+    let mut blocks = caveats(report);
+    blocks.push(match picture.draw() {
+        Ok(chart) => Block::Chart(chart),
+        Err(error) => Block::Problem(format!("The timeline can't be drawn: {error}")),
+    });
+    blocks.extend([checks(&report.checks), availability(report), events(report)].into_iter().flatten());
+    blocks.extend([Block::Heading("Reproduce".into()), Block::Code(report.again.clone())]);
+    blocks.push(Block::Remark(format!("Build: {}.", report.program)));
+    to_html(&format!("Chaos run, plan {plan}, seed {}", report.plan.seed), &verdict(report), &blocks)
 }
 
 fn verdict(report: &Report) -> Verdict {
@@ -43,46 +55,37 @@ fn verdict(report: &Report) -> Verdict {
     Verdict { tone, headline: ending.tell().to_owned(), detail }
 }
 
-fn checks(checks: &[Check]) -> Markup {
-    html! {
-        h2 { "Checks" }
-        div.scroll {
-            table {
-                thead { tr { th { "check" } th.text { "guarantee" } th { "examined" } th { "result" } } }
-                @for check in checks {
-                    tr {
-                        td { (check.name) }
-                        td.text { (check.promise) }
-                        td { (check.examined) }
-                        td.good[check.held()].bad[!check.held()] { (check.result()) }
-                    }
-                }
-            }
-        }
-        @for check in checks {
-            @if let Some(note) = &check.note { p.about { (check.name) ": " (note) } }
-        }
-    }
+fn caveats(report: &Report) -> Vec<Block> {
+    report.caveats().map(|caveat| Block::Note(format!("Note: {caveat}"))).collect()
 }
 
-fn violations(check: &Check) -> Markup {
-    html! {
-        @if !check.undecided.is_empty() {
-            p.bad { (check.name) ": search limit reached for " (check.undecided.join(", ")) }
-        }
-        @for violation in &check.violations {
-            h3.bad { (check.name) ": " (violation.what) }
-            pre {
-                @for event in &violation.evidence {
-                    (serde_json::to_string(event).unwrap_or_else(|error| error.to_string())) "\n"
-                }
-                @if violation.omitted > 0 { (violation.omitted) " operations from the middle are omitted" }
+fn checks(checks: &[Check]) -> Vec<Block> {
+    let row = |it: &Check| vec![it.name.into(), it.promise.into(), it.examined.to_string(), it.result()];
+    let table = Table::new(&["check", "guarantee", "examined", "result"], checks.iter().map(row));
+    let tone = |(row, check): (usize, &Check)| ((row, 3), if check.held() { Tone::Good } else { Tone::Bad });
+    let table =
+        Table { text_columns: &[0, 1], tones: checks.iter().enumerate().map(tone).collect(), ..table };
+    let mut blocks = vec![Block::Heading("Checks".into()), Block::Table(table)];
+    for Check { name, violations, more, undecided, note, .. } in checks {
+        for violation in violations {
+            let json = |event: &Event| serde_json::to_string(event).unwrap_or_else(|error| error.to_string());
+            let mut lines: Vec<_> = violation.evidence.iter().map(json).collect();
+            if violation.omitted > 0 {
+                lines.push(format!("{} operations from the middle are omitted", violation.omitted));
             }
+            blocks.push(Block::Problem(format!("{name}: {}", violation.what)));
+            blocks.extend((!lines.is_empty()).then(|| Block::Code(lines.join("\n"))));
         }
+        blocks.extend((*more > 0).then(|| Block::Problem(format!("{name}: and {more} more"))));
+        if !undecided.is_empty() {
+            blocks.push(Block::Problem(format!("{name}: search limit reached for {}", undecided.join(", "))));
+        }
+        blocks.extend(note.iter().map(|note| Block::Remark(format!("{name}: {note}"))));
     }
+    blocks
 }
 
-fn availability(figures: &Availability) -> Markup {
+fn availability(Report { availability: figures, call_errors, .. }: &Report) -> Vec<Block> {
     let row = |name: &str, shares: [f64; 3]| {
         [name.to_owned()].into_iter().chain(shares.map(|share| format!("{:.3} %", share * 100.0))).collect()
     };
@@ -93,21 +96,27 @@ fn availability(figures: &Availability) -> Markup {
     let gaps = figures.longest_gaps.iter();
     let gaps =
         gaps.map(|gap| vec![gap.of.to_owned(), format!("{:.0}", gap.ms), format!("{:.1} s", gap.at_s)]);
-    let errors = figures.errors.iter().map(|(error, times)| vec![error.clone(), times.to_string()]);
-    html! {
-        h2 { "Availability" }
-        (table(&["share of calls", "within 100 ms", "within 1 s", "ever"], shares))
-        p.about { "A call refused by a business rule counts as answered, but not as succeeded." }
-        (table(&["longest time without a success", "ms", "at"], gaps))
-        h3 { "Longest gap by fault, in ms" }
-        (gaps_by_fault(figures))
-        p.about { (OVERLAP_NOTE) }
-        (table(&["error", "times"], errors))
+
+    let Availability { ok, refused, failed, unknown, .. } = figures;
+    let mut blocks = vec![
+        Block::Heading("Availability".into()),
+        Block::Remark(format!("done {ok}, refused {refused}, failed {failed}, outcome unknown {unknown}")),
+        Block::Remark(format!("calls that ended without an answer: {}", call_errors.values().sum::<u64>())),
+        Block::Table(Table::new(&["share of calls", "within 100 ms", "within 1 s", "ever"], shares)),
+        Block::Remark("A call refused by a business rule counts as answered, but not as succeeded.".into()),
+        Block::Table(Table::new(&["longest time without a success", "ms", "at"], gaps)),
+        Block::Table(gaps_by_fault(figures)),
+        Block::Remark(OVERLAP_NOTE.into()),
+    ];
+    for (what, errors) in [("error", &figures.errors), ("call without an answer", call_errors)] {
+        let rows = errors.iter().map(|(error, times)| vec![error.clone(), times.to_string()]);
+        blocks.extend((!errors.is_empty()).then(|| Block::Table(Table::new(&[what, "times"], rows))));
     }
+    blocks
 }
 
-fn gaps_by_fault(figures: &Availability) -> Markup {
-    let mut header = vec!["while", "times", "first", "last", "longest recovery"];
+fn gaps_by_fault(figures: &Availability) -> Table {
+    let mut header = vec!["longest gap in ms, while", "times", "first", "last", "longest recovery"];
     header.extend(KINDS.iter().map(|kind| kind.name));
     let rows = figures.gaps_by_fault.iter().map(|gap| {
         let fault = [
@@ -119,11 +128,11 @@ fn gaps_by_fault(figures: &Availability) -> Markup {
         ];
         fault.into_iter().chain(KINDS.iter().map(|kind| gap.cell(kind.name))).collect()
     });
-    table(&header, rows)
+    Table::new(&header, rows)
 }
 
 /// All events, in collapsible groups so that a long run stays readable.
-fn events(report: &Report) -> Markup {
+fn events(report: &Report) -> Vec<Block> {
     let mut folds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for bar in &report.bars {
         folds.entry(format!("{}: faults", bar.fault)).or_default().push(bar.to_string());
@@ -140,12 +149,9 @@ fn events(report: &Report) -> Markup {
         let line = format!("{:9.3} s  {}", entry.at().as_secs_f64(), entry.happening);
         folds.entry(fold).or_default().push(line);
     }
-    html! {
-        h2 { "Events" }
-        @for (fold, lines) in folds {
-            details { summary { (fold) " (" (lines.len()) ")" } pre { (lines.join("\n")) } }
-        }
-    }
+    let folds =
+        folds.iter().map(|(fold, lines)| Block::Fold(format!("{fold} ({})", lines.len()), lines.join("\n")));
+    std::iter::once(Block::Heading("Events".into())).chain(folds).collect()
 }
 
 #[cfg(test)]
@@ -157,14 +163,13 @@ mod tests {
     use crate::faults::{CustomerNodes, Entry, Fault, Kind, Plan, Reach, bars};
     use crate::report::{Course, Program};
     use agora_checker::check::check_history;
-    use agora_checker::history::Event;
 
     fn page(report: &Report) -> String {
         super::page(report, PlanName::Basic(report.plan.kind))
     }
 
     fn escaped(text: &str) -> String {
-        html! { (text) }.into_string()
+        text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
     }
 
     /// A price is set, and a buyer then reads the old one.
