@@ -1,7 +1,6 @@
 //! The command line.
 
 use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -13,7 +12,6 @@ use clap::{Args, Parser, Subcommand};
 use crate::arguments::RunArguments;
 use crate::faults::{PlanName, Reach, Schedule, disks};
 use crate::report::{Ending, Report, print, print_checks};
-use crate::say::say;
 
 const COULD_NOT_RUN: u8 = 2;
 
@@ -188,7 +186,7 @@ fn check_file(path: &Path, history: &[Event]) -> Ending {
 }
 
 fn print_error(error: &anyhow::Error) {
-    drop(writeln!(std::io::stderr(), "error: {error:#}"));
+    agora_admin::out::error(&format!("{error:#}"));
 }
 
 #[cfg(test)]

@@ -8,6 +8,11 @@
 //! - The workload and the faults know nothing of each other.
 //! - Faults never exceed what the cluster guarantees to survive.
 
+/// Like `println!`, but survives a closed pipe or terminal, because the cluster must still be stopped.
+macro_rules! say {
+    ($($what:tt)*) => { agora_admin::out::line(&format!($($what)*)) };
+}
+
 mod arguments;
 mod cli;
 mod collect;
@@ -15,7 +20,6 @@ pub mod faults;
 mod liveness;
 pub mod report;
 mod run;
-mod say;
 pub mod subject;
 pub mod workload;
 

@@ -20,18 +20,15 @@ use crate::collect::{Collector, FinalState};
 use crate::faults::{
     Bar, Happening, Injector, Kind, Plan, PlanName, Reach, Schedule, Timeline, bars, observe,
 };
-use crate::liveness::{self, Writes};
+use crate::liveness::{self, Canaries, Writes};
 use crate::report::{Availability, Course, Ending, Program, Report, doubts};
-use crate::say::say;
 use crate::subject::Subject;
 use crate::workload::{Place, Workload};
 use backups::Backups;
-use canaries::Canaries;
 use progress::Progress;
 use testbed::{Data, Testbed};
 
 mod backups;
-mod canaries;
 mod progress;
 mod testbed;
 

@@ -18,8 +18,6 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{major, minor};
 use parking_lot::Mutex;
 
-use crate::say::say;
-
 /// Images are sparse.
 const IMAGE_BYTES: u64 = 8 << 30;
 /// No periodic journal commit and no implicit flush on rename: either would hide a missing fsync.

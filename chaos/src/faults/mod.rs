@@ -3,7 +3,6 @@
 pub(crate) mod disks;
 mod fault;
 mod injector;
-mod observer;
 mod plan;
 mod resize;
 mod schedule;
@@ -12,7 +11,6 @@ mod timeline;
 pub use agora_cluster::network::{Cut, Direction, Flow, Network};
 pub use fault::{Fault, Target};
 pub use injector::{InjectError, Injector, Inspection};
-pub use observer::observe;
 pub use plan::{CustomerNodes, Kind, Plan, Reach, Step};
 pub(crate) use schedule::{PlanName, Schedule};
-pub use timeline::{Bar, Entry, Happening, Timeline, bars};
+pub use timeline::{Bar, Entry, Happening, Timeline, bars, observe};

@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::injector::{Injector, max_down};
-use crate::say::say;
 use crate::subject::Subject;
 
 const SIZES: std::ops::RangeInclusive<usize> = 3..=7;

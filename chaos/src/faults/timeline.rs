@@ -1,15 +1,21 @@
 //! The timeline of faults and cluster events.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_cluster::Checksums;
+use agora_process::Role;
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 
 use super::fault::Fault;
+use crate::subject::Subject;
 
 /// Further entries are dropped. This is four times what the longest run, a day with every fault, produces.
 const ENTRIES_MAX: usize = 1_000_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A timeline event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -196,4 +202,26 @@ pub fn bars(entries: &[Entry], end_ns: u64) -> Vec<Bar> {
 /// A process's current fault. It has only one at a time.
 fn last<'a>(bars: &'a mut [Bar], process: &str) -> Option<&'a mut Bar> {
     bars.iter_mut().rev().find(|bar| bar.process == process)
+}
+
+/// Adds leader and epoch changes to the timeline, until `stop`.
+pub async fn observe(cluster: Subject, timeline: Arc<Timeline>, stop: CancellationToken) {
+    let (mut term, mut epoch) = (None, None);
+    while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+        let Some(status) = stop.run_until_cancelled(cluster.status(Checksums::Skip)).await else { return };
+        let Ok(status) = status else { continue };
+        let leads = status.of_role(Role::Product).filter_map(|p| Some((p.term?, p.leader.clone()?))).max();
+        let coordinates =
+            status.processes.iter().filter_map(|p| Some((p.epoch?, p.epoch_coordinator.clone()?))).max();
+        for (group, now, before) in
+            [("product term", leads, &mut term), ("customer epoch", coordinates, &mut epoch)]
+        {
+            if now > *before
+                && let Some((term, process)) = now.clone()
+            {
+                timeline.add(Happening::Leads { group, process, term });
+                *before = now;
+            }
+        }
+    }
 }

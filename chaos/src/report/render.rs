@@ -11,7 +11,6 @@ use super::availability::KINDS;
 use super::picture::Picture;
 use super::{Availability, Ending, Report};
 use crate::faults::{Happening, PlanName};
-use crate::say::say;
 
 const OVERLAP_NOTE: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
     brackets: the longest gap that overlapped this kind alone.";

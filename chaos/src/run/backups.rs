@@ -15,7 +15,6 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::arguments::RunArguments;
-use crate::say::say;
 
 /// The maximum number of backups in a run.
 const BACKUPS: u32 = 12;

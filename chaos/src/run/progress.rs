@@ -8,7 +8,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::faults::Entry;
-use crate::say::say;
 
 const REFRESH: Duration = Duration::from_millis(200);
 

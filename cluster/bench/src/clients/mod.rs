@@ -2,7 +2,6 @@
 
 mod customer;
 mod database;
-mod market;
 pub mod payments;
 mod product;
 pub mod rest;

@@ -12,9 +12,11 @@ use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 
 use super::database::{SETUP_CONCURRENCY, connect, deadline, unexpected};
-use super::market::{Market, PAGE, Tags, own_tags, preloaded_tags};
 use super::search_reply::SearchReply;
-use super::workload::{Keys, Op, Target, Workload, concurrently, item_name, price_cents};
+use super::workload::{
+    Keys, Market, Op, PAGE, Tags, Target, Workload, concurrently, item_name, own_tags, preloaded_tags,
+    price_cents,
+};
 use crate::runner::driver::{Client, Failure};
 
 const OWN_ITEMS: usize = 4;

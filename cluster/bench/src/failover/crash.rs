@@ -17,8 +17,7 @@ use serde::Serialize;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::time::{sleep, timeout};
 
-use super::group::{Group, RECOVERY_TIMEOUT, SETTLE_TIME};
-use super::writers::Writers;
+use super::group::{Group, RECOVERY_TIMEOUT, SETTLE_TIME, Writers};
 use crate::report::stats::median_and_max;
 use crate::report::{Output, ms, name};
 use crate::runner::driver::Pace;

@@ -18,8 +18,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
-use super::group::{Group, POLL_INTERVAL, RECOVERY_TIMEOUT, SETTLE_TIME};
-use super::writers::Writers;
+use super::group::{Group, POLL_INTERVAL, RECOVERY_TIMEOUT, SETTLE_TIME, Writers};
 use crate::report::stats::median_and_max;
 use crate::report::{Output, ms, name};
 use crate::runner::Runner;

@@ -3,7 +3,6 @@
 mod crash;
 mod gray;
 mod group;
-mod writers;
 
 pub use crash::FailoverArgs;
 pub use gray::GrayArgs;

@@ -3,15 +3,15 @@
 use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use anyhow::Result;
 use async_trait::async_trait;
 use tokio::sync::{RwLock, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
-
-use super::metronome::Metronome;
 
 /// How long after the end calls that were due before it are still sent and awaited.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,6 +99,35 @@ impl Window {
 
 fn spacing(per_second: f64) -> Duration {
     Duration::from_secs_f64(1.0 / per_second).max(Duration::from_nanos(1))
+}
+
+/// The clock of an open loop, accurate to about 0.1 ms. tokio's timers have a resolution of 1 ms, which would
+/// count as latency and release calls in bursts.
+///
+/// Its thread gives each client in turn a permit for one call, until this is dropped.
+struct Metronome {
+    /// By client. A busy client's permits accumulate.
+    permits: Vec<Arc<Semaphore>>,
+    _running: mpsc::Sender<()>,
+}
+
+impl Metronome {
+    fn start(mut due: Instant, spacing: Duration, clients: usize) -> io::Result<Self> {
+        let permits: Vec<_> = (0..clients).map(|_| Arc::new(Semaphore::new(0))).collect();
+        let (_running, dropped) = mpsc::channel();
+        let metronome = Metronome { permits: permits.clone(), _running };
+        thread::Builder::new().name("metronome".into()).spawn(move || {
+            for client in permits.iter().cycle() {
+                let wait = due.saturating_duration_since(Instant::now());
+                if dropped.recv_timeout(wait) != Err(RecvTimeoutError::Timeout) {
+                    return;
+                }
+                client.add_permits(1);
+                due += spacing;
+            }
+        })?;
+        Ok(metronome)
+    }
 }
 
 /// Running clients. Dropping it aborts them.

@@ -1,7 +1,6 @@
 //! What every benchmark runs on: clusters that are always cleaned up, interruption, and the client loop.
 
 pub mod driver;
-mod metronome;
 pub mod recorder;
 mod rtt;
 mod site;

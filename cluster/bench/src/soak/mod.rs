@@ -1,7 +1,6 @@
 //! `bench soak`: memory and disk must stay bounded at full load while a customer node is down, and the node
 //! must catch up when it returns.
 
-mod args;
 mod report;
 mod sample;
 mod verdict;
@@ -21,8 +20,8 @@ use crate::clients::{Op, Target, Workload, prepare};
 use crate::runner::driver::Pace;
 use crate::runner::recorder::Recorder;
 use crate::runner::{Rtt, Runner, position};
-pub use args::SoakArgs;
 use report::Report;
+pub use sample::SoakArgs;
 use sample::{Observations, Phase, Sample, Usage};
 
 /// The load continues this long after catch-up, which is enough to see logs truncated again.

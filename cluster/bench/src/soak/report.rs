@@ -6,8 +6,7 @@ use std::time::Duration;
 use agora_admin::out::bytes;
 use serde::Serialize;
 
-use super::args::SoakArgs;
-use super::sample::{Metric, Observations, Phase, Sample};
+use super::sample::{Metric, Observations, Phase, Sample, SoakArgs};
 use super::verdict::Verdict;
 use crate::report::ms;
 use crate::runner::recorder::Outcome;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use agora_admin::out::bytes;
 use serde::Serialize;
 
-use super::args::SoakArgs;
-use super::sample::{Metric, Observations, Phase, Sample};
+use super::sample::{Metric, Observations, Phase, Sample, SoakArgs};
 use crate::runner::recorder::Errors;
 
 /// The log is truncated when the state has been made durable, which starts every two seconds and takes time.
