@@ -1,8 +1,10 @@
 //! Faults and their targets.
 
 use std::fmt;
+use std::time::Duration;
 
 use agora_process::Role;
+use agora_workload::network::{Direction, Flow};
 use serde::Serialize;
 
 /// A kind of fault.
@@ -51,25 +53,47 @@ pub enum Fault {
     Roll,
 }
 
+/// The one-way delay of [`Fault::Slow`].
+const LINK_DELAY: Duration = Duration::from_millis(25);
+
+/// How a fault is injected.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Means {
+    Kill,
+    Terminate,
+    Pause,
+    Wipe,
+    /// Through the link proxies.
+    Links(Direction, Flow),
+    /// By these contents of the process's sabotage file.
+    Sabotage(&'static str),
+}
+
 impl Fault {
-    /// Whether this is a process fault, rather than a network, disk or clock fault.
-    pub(super) fn is_of_process(self) -> bool {
-        use Fault::{Kill, KillAll, KillEverything, Pause, Roll, Terminate, Wipe};
-        matches!(self, Kill | Terminate | Pause | Wipe | KillAll | KillEverything | Roll)
+    pub(super) fn means(self) -> Means {
+        match self {
+            Fault::Kill | Fault::KillAll | Fault::KillEverything => Means::Kill,
+            Fault::Terminate | Fault::Roll => Means::Terminate,
+            Fault::Pause => Means::Pause,
+            Fault::Wipe => Means::Wipe,
+            Fault::Isolate | Fault::CutLink => Means::Links(Direction::Both, Flow::Stalled),
+            Fault::Disconnect => Means::Links(Direction::Both, Flow::Broken),
+            Fault::Deafen => Means::Links(Direction::Deaf, Flow::Stalled),
+            Fault::Mute | Fault::CutOneWay => Means::Links(Direction::Mute, Flow::Stalled),
+            Fault::Slow => Means::Links(Direction::Both, Flow::Delayed(LINK_DELAY)),
+            Fault::ClockAhead => Means::Sabotage("clock_ms=3600000"),
+            Fault::ClockBehind => Means::Sabotage("clock_ms=-3600000"),
+            Fault::SlowDisk => Means::Sabotage("sync_ms=40"),
+            // A customer node leaves the roster when a sync takes more than a second.
+            Fault::StuckDisk => Means::Sabotage("sync_ms=1500"),
+            Fault::BadLinks => Means::Sabotage("loss_percent=20\nduplication_percent=20\ndelay_ms=40"),
+            Fault::FullDisk => Means::Sabotage("full=yes"),
+        }
     }
 
-    /// The contents of the process's sabotage file, if the fault needs one.
-    pub(super) fn sabotage(self) -> Option<&'static str> {
-        match self {
-            Fault::ClockAhead => Some("clock_ms=3600000"),
-            Fault::ClockBehind => Some("clock_ms=-3600000"),
-            Fault::SlowDisk => Some("sync_ms=40"),
-            // A customer node leaves the roster when a sync takes more than a second.
-            Fault::StuckDisk => Some("sync_ms=1500"),
-            Fault::BadLinks => Some("loss_percent=20\nduplication_percent=20\ndelay_ms=40"),
-            Fault::FullDisk => Some("full=yes"),
-            _ => None,
-        }
+    /// Whether this is a process fault, rather than a network, disk or clock fault.
+    pub(super) fn is_of_process(self) -> bool {
+        !matches!(self.means(), Means::Links(..) | Means::Sabotage(_))
     }
 }
 

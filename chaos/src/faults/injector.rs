@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_cluster::network::{Cut, Direction, Flow, Gray, Network};
+use agora_cluster::network::{Cut, Gray, Network};
 use agora_cluster::{Checksums, Condition};
 use agora_process::Role;
+use futures::TryFutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::disks::Disks;
-use super::fault::{Count, Fault, Target};
+use super::fault::{Count, Fault, Means, Target};
 use super::plan::{Plan, Step};
 use super::timeline::{Happening, Timeline};
 use crate::subject::{Subject, SubjectError};
@@ -28,8 +29,6 @@ const INSPECT_EVERY: Duration = Duration::from_millis(250);
 /// A port may be in use for a moment after its process was killed.
 const RESTART_TRIES: u32 = 20;
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
-/// The one-way delay of [`Fault::Slow`].
-const LINK_DELAY: Duration = Duration::from_millis(25);
 
 /// A failure to inject or revert a fault.
 #[derive(Debug, thiserror::Error)]
@@ -335,45 +334,33 @@ impl Injector {
     }
 
     async fn begin(&self, fault: Fault, name: &str) -> Result<(), InjectError> {
-        match fault {
-            Fault::Kill | Fault::KillAll | Fault::KillEverything => {
+        match fault.means() {
+            Means::Kill => {
                 self.kill(name).await?;
                 let lost = self.disks.lose_unsynced(name).await;
                 lost.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })?;
             }
-            Fault::Terminate | Fault::Roll => {
+            Means::Terminate => {
                 self.cluster.terminate(name).await?;
                 let how = self.cluster.ended_badly(name);
                 self.unruly
                     .lock()
                     .extend(how.map(|how| format!("{name} did not shut down gracefully: {how}")));
             }
-            Fault::Pause => self.cluster.pause(name).await?,
-            Fault::Wipe => {
+            Means::Pause => self.cluster.pause(name).await?,
+            Means::Wipe => {
                 self.kill(name).await?;
                 let data = self.cluster.file().data_of(name);
                 let deleted = tokio::fs::remove_dir_all(data).await;
                 deleted.map_err(|error| InjectError::Wipe { process: name.to_owned(), error })?;
             }
             // Applied through `cuts`.
-            Fault::Isolate
-            | Fault::Disconnect
-            | Fault::Deafen
-            | Fault::Mute
-            | Fault::Slow
-            | Fault::CutLink
-            | Fault::CutOneWay => {}
-            Fault::ClockAhead
-            | Fault::ClockBehind
-            | Fault::SlowDisk
-            | Fault::StuckDisk
-            | Fault::FullDisk
-            | Fault::BadLinks => {
+            Means::Links(..) => {}
+            Means::Sabotage(settings) => {
                 if fault == Fault::FullDisk {
                     self.may_exit.lock().insert(name.to_owned());
                 }
-                let written = self.sabotage(name, fault.sabotage()).await;
-                written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })?;
+                self.sabotage(name, settings).await?;
             }
         }
         Ok(())
@@ -389,33 +376,12 @@ impl Injector {
     }
 
     async fn undo(&self, fault: Fault, name: &str) -> Result<(), InjectError> {
-        match fault {
-            Fault::Kill
-            | Fault::Terminate
-            | Fault::Wipe
-            | Fault::KillAll
-            | Fault::KillEverything
-            | Fault::Roll => {
-                self.restart(name).await?;
-            }
-            Fault::Pause => {
-                self.cluster.resume(name).await?;
-            }
-            Fault::Isolate
-            | Fault::Disconnect
-            | Fault::Deafen
-            | Fault::Mute
-            | Fault::Slow
-            | Fault::CutLink
-            | Fault::CutOneWay => {}
-            Fault::ClockAhead
-            | Fault::ClockBehind
-            | Fault::SlowDisk
-            | Fault::StuckDisk
-            | Fault::FullDisk
-            | Fault::BadLinks => {
-                let written = self.sabotage(name, None).await;
-                written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })?;
+        match fault.means() {
+            Means::Kill | Means::Terminate | Means::Wipe => self.restart(name).await?,
+            Means::Pause => self.cluster.resume(name).await?,
+            Means::Links(..) => {}
+            Means::Sabotage(_) => {
+                self.sabotage(name, "").await?;
                 if fault == Fault::FullDisk {
                     // Restart it whether or not it wrote anything and exited.
                     self.restart(name).await?;
@@ -427,10 +393,11 @@ impl Injector {
     }
 
     /// Writes or clears a process's sabotage file.
-    async fn sabotage(&self, name: &str, settings: Option<&str>) -> std::io::Result<()> {
+    async fn sabotage(&self, name: &str, settings: &str) -> Result<(), InjectError> {
         let directory = self.cluster.file().data.join("sabotage");
-        tokio::fs::create_dir_all(&directory).await?;
-        tokio::fs::write(directory.join(name), settings.unwrap_or_default()).await
+        let write = |()| tokio::fs::write(directory.join(name), settings);
+        let written = tokio::fs::create_dir_all(&directory).and_then(write).await;
+        written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })
     }
 
     async fn restart(&self, name: &str) -> Result<(), SubjectError> {
@@ -504,14 +471,7 @@ impl Injector {
 
 /// The link cuts that implement a fault.
 fn cuts(fault: Fault, names: &[String]) -> Vec<Cut> {
-    let (direction, flow) = match fault {
-        Fault::Isolate | Fault::CutLink => (Direction::Both, Flow::Stalled),
-        Fault::Disconnect => (Direction::Both, Flow::Broken),
-        Fault::Deafen => (Direction::Deaf, Flow::Stalled),
-        Fault::Mute | Fault::CutOneWay => (Direction::Mute, Flow::Stalled),
-        Fault::Slow => (Direction::Both, Flow::Delayed(LINK_DELAY)),
-        _ => return Vec::new(),
-    };
+    let Means::Links(direction, flow) = fault.means() else { return Vec::new() };
     match (fault, names) {
         (Fault::CutLink | Fault::CutOneWay, [one, other]) => {
             vec![Cut { peer: Some(other.clone()), ..Cut::of(one, direction, flow) }]
@@ -533,6 +493,7 @@ pub(super) fn max_down(role: Role, all: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::{Direction, Flow};
 
     #[test]
     fn a_majority_and_one_frontend_of_each_kind_always_stay() {

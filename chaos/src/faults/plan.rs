@@ -11,7 +11,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 use serde::Serialize;
 
-use super::fault::{Fault, Target};
+use super::fault::{Fault, Means, Target};
 
 /// The kind of fault plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -288,7 +288,7 @@ fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
 }
 
 fn is_possible(fault: Fault, reach: Reach) -> bool {
-    let by_this_build = agora_sabotage::ARMED || fault.sabotage().is_none();
+    let by_this_build = agora_sabotage::ARMED || !matches!(fault.means(), Means::Sabotage(_));
     by_this_build && (reach == Reach::Everything || fault.is_of_process())
 }
 
