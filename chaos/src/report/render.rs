@@ -9,7 +9,7 @@ use agora_workload::report::{Tone, Verdict};
 
 use super::availability::KINDS;
 use super::picture::Picture;
-use super::{Availability, Ending, Report};
+use super::{Availability, Ending, FaultGap, Report};
 use crate::faults::{Happening, PlanName};
 
 const OVERLAP_NOTE: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
@@ -115,19 +115,14 @@ fn availability(Report { availability: figures, call_errors, .. }: &Report) -> V
 }
 
 fn gaps_by_fault(figures: &Availability) -> Table {
-    let mut header = vec!["longest gap in ms, while", "times", "first", "last", "longest recovery"];
-    header.extend(KINDS.iter().map(|kind| kind.name));
-    let rows = figures.gaps_by_fault.iter().map(|gap| {
-        let fault = [
-            format!("{} was {}", gap.whom, gap.fault),
-            gap.times.to_string(),
-            format!("{:.0} s", gap.first_s),
-            format!("{:.0} s", gap.last_s),
-            format!("{:.1} s", gap.longest_recovery_s),
-        ];
-        fault.into_iter().chain(KINDS.iter().map(|kind| gap.cell(kind.name))).collect()
-    });
-    Table::new(&header, rows)
+    let header: Vec<_> = KINDS.iter().map(|kind| format!("{}, ms (alone)", kind.name)).collect();
+    by_fault(figures, &header, |gap| KINDS.iter().map(|kind| gap.cell(kind.name)).collect())
+}
+
+fn by_fault(figures: &Availability, header: &[String], cells: fn(&FaultGap) -> Vec<String>) -> Table {
+    let fault = |gap: &FaultGap| vec![format!("{} was {}", gap.whom, gap.fault), gap.times.to_string()];
+    let rows = figures.gaps_by_fault.iter().map(|gap| [fault(gap), cells(gap)].concat());
+    Table::new(&[&["while".into(), "times".into()], header].concat(), rows)
 }
 
 /// All events, in collapsible groups so that a long run stays readable.
@@ -150,7 +145,11 @@ fn events(report: &Report) -> Vec<Block> {
     }
     let folds =
         folds.iter().map(|(fold, lines)| Block::Fold(format!("{fold} ({})", lines.len()), lines.join("\n")));
-    std::iter::once(Block::Heading("Events".into())).chain(folds).collect()
+    let times =
+        by_fault(&report.availability, &["first", "last", "longest recovery"].map(Into::into), |gap| {
+            [gap.first_s, gap.last_s, gap.longest_recovery_s].map(|seconds| format!("{seconds:.1} s")).into()
+        });
+    [Block::Heading("Events".into()), Block::Table(times)].into_iter().chain(folds).collect()
 }
 
 #[cfg(test)]
