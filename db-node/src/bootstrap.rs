@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use agora_customer::CustomerDb;
-use agora_group::{Seed, broadcast, raft};
+use agora_group::Seed;
 use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
 use agora_storage::{Directory, StorageError};
@@ -42,10 +42,7 @@ const DEPTH_MAX: usize = 8;
 /// # Errors
 /// A directory exists, or a disk fails. The caller removes what was created.
 pub async fn restore_customer(config: &ClusterConfig, state: CustomerDb) -> anyhow::Result<()> {
-    let directories = create_all(Kind::Customer, config).await?;
-    let ids: Vec<usize> = member::members(Kind::Customer, config).into_keys().collect();
-    broadcast::bootstrap_with_ids(&Seed::new(state), &ids, &directories)
-        .context("can't restore the customer database")
+    restore(Kind::Customer, config, Seed::new(state)).await
 }
 
 /// The same for the product nodes.
@@ -53,11 +50,13 @@ pub async fn restore_customer(config: &ClusterConfig, state: CustomerDb) -> anyh
 /// # Errors
 /// As [`restore_customer`].
 pub async fn restore_product(config: &ClusterConfig, state: ProductDb) -> anyhow::Result<()> {
-    let (members, directories) =
-        (member::members(Kind::Product, config), create_all(Kind::Product, config).await?);
-    raft::bootstrap(&Seed::new(state), &members, &directories)
-        .await
-        .context("can't restore the product database")
+    restore(Kind::Product, config, Seed::new(state)).await
+}
+
+async fn restore(kind: Kind, config: &ClusterConfig, seed: Seed) -> anyhow::Result<()> {
+    let (members, directories) = (member::members(kind, config), create_all(kind, config).await?);
+    let restored = member::replication(kind, config).bootstrap(&seed, &members, &directories).await;
+    restored.with_context(|| format!("can't restore the {} database", kind.name()))
 }
 
 /// Creates data directories under `into` for all nodes of a database, from the data of node `name`. That node
@@ -138,15 +137,9 @@ async fn replay(
 ) -> anyhow::Result<u64> {
     let survivor = data::open(kind, name, config).await?;
     let (members, directories) = (member::members(kind, config), create_all(kind, staging).await?);
-    let (machine, runtime) = (member::machine(kind), tokio::runtime::Handle::current());
-    let filled = tokio::task::spawn_blocking(move || match kind {
-        Kind::Customer => {
-            let ids: Vec<usize> = members.into_keys().collect();
-            broadcast::recover_with_ids(machine, &survivor, &ids, &directories)
-        }
-        Kind::Product | Kind::Financial => {
-            runtime.block_on(raft::recover(machine, &survivor, &members, &directories))
-        }
+    let (replication, runtime) = (member::replication(kind, config), tokio::runtime::Handle::current());
+    let filled = tokio::task::spawn_blocking(move || {
+        runtime.block_on(replication.recover(member::machine(kind), &survivor, &members, &directories))
     });
     Ok(filled.await??)
 }

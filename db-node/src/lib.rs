@@ -27,12 +27,12 @@ mod monitor;
 mod node;
 mod probes;
 pub mod service;
-mod task;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use anyhow::Context;
+
 use args::Args;
 pub use compat::{recovery, restore};
 

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agora_customer::CustomerDb;
-use agora_group::broadcast::{self, Bounds, BroadcastOptions, LinkFaults};
-use agora_group::raft::{self, RaftOptions, Roster};
+use agora_group::internal::{
+    Bounds, BroadcastSettings, LinkFaults, MemberOptions, Peers, Replication, Running, spawn,
+};
 use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_ledger::Ledger;
 use agora_machine::CLUSTER_VERSION;
@@ -17,13 +18,7 @@ use anyhow::Context;
 use tonic::service::RoutesBuilder;
 
 use crate::args::Kind;
-use crate::{disk_space, task};
-
-/// A running member of any group.
-pub(crate) enum Running {
-    Broadcast(broadcast::Running),
-    Raft(Box<raft::Running>),
-}
+use crate::disk_space;
 
 /// Starts the member and mounts its peer service.
 pub(crate) async fn start(
@@ -43,34 +38,25 @@ pub(crate) async fn start(
     };
     let path = directory.path().to_owned();
     let peers = PeerOptions { timing: timing(config), dialer };
-    let (group, running) = match kind {
-        Kind::Customer => {
-            let (faults, bounds, moves) = (faults(config), bounds(config), moves(config));
-            let (ids, members): (Vec<usize>, _) = members.into_iter().unzip();
-            let me = ids.partition_point(|id| *id < me);
-            let options =
-                BroadcastOptions { cluster, me, members, moves, directory, calls_max, faults, bounds };
-            let start = move || broadcast::start_with_ids(machine(kind), options, &ids, peers);
-            let (group, service, running) = tokio::task::spawn_blocking(start).await??;
-            service.add_to(routes);
-            (group, Running::Broadcast(running))
-        }
-        Kind::Product | Kind::Financial => {
-            let options = RaftOptions { cluster, me, members, directory, calls_max };
-            let (group, service, running) = raft::start_with(machine(kind), options, peers).await?;
-            routes.add_service(service);
-            (group, Running::Raft(Box::new(running)))
-        }
-    };
+    let options = MemberOptions { cluster, me, members, directory, calls_max, peers };
+    let (group, service, running) = replication(kind, config).start(machine(kind), options).await?;
+    service.add_to(routes);
     let (disk_budget, reported) = tokio::sync::watch::channel(reporter.dedup_budget_bytes);
-    task::spawn(disk_space::watch(
-        path,
-        group.clone(),
-        disk_space::budget_limit(&config.admission),
-        disk_budget,
-    ));
-    task::spawn(reporter.run_with_disk_budget(group.clone(), reported));
+    spawn(disk_space::watch(path, group.clone(), disk_space::budget_limit(&config.admission), disk_budget));
+    spawn(reporter.run_with_disk_budget(group.clone(), reported));
     Ok((group, running))
+}
+
+/// The protocol that replicates a database.
+pub(crate) fn replication(kind: Kind, config: &ClusterConfig) -> Replication {
+    match kind {
+        Kind::Customer => Replication::Broadcast(BroadcastSettings {
+            moves: moves(config),
+            faults: faults(config),
+            bounds: bounds(config),
+        }),
+        Kind::Product | Kind::Financial => Replication::Raft,
+    }
 }
 
 /// A database's state machine. Never inlined, or each crate that awaits a recovery would compile it again.
@@ -84,11 +70,9 @@ pub(crate) fn machine(kind: Kind) -> MachineKind {
 }
 
 /// The group's members in the cluster file, by member id.
-pub(crate) fn members(kind: Kind, config: &ClusterConfig) -> raft::Seats {
+pub(crate) fn members(kind: Kind, config: &ClusterConfig) -> Peers {
     let members = config.members(kind.role()).into_iter();
-    members
-        .map(|(id, member)| (id, (member.name.clone(), agora_net::Address::of(&member.address).0)))
-        .collect()
+    members.map(|(id, member)| (id, (member.name.clone(), member.address.clone()))).collect()
 }
 
 /// The member id of the node with this name.
@@ -127,42 +111,5 @@ fn faults(config: &ClusterConfig) -> LinkFaults {
         duplication: config.links.duplication,
         delay_max: Duration::from_millis(config.links.delay_ms_max),
         seed: config.links.seed,
-    }
-}
-
-impl Running {
-    /// Resolves with the reason when the member fails fatally.
-    pub(crate) async fn failed(&self) -> String {
-        match self {
-            Running::Broadcast(running) => running.failed().await,
-            Running::Raft(running) => running.failed().await,
-        }
-    }
-
-    /// The handle for membership changes of a Raft group. A broadcast group takes them through its `GroupHandle`.
-    pub(crate) fn roster(&self) -> Option<Roster> {
-        match self {
-            Running::Broadcast(_) => None,
-            Running::Raft(running) => Some(running.roster()),
-        }
-    }
-
-    /// Does nothing unless this member is a Raft leader.
-    pub(crate) async fn transfer_leadership(&self) {
-        if let Running::Raft(running) = self {
-            running.hand_over().await;
-        }
-    }
-
-    /// Shuts down gracefully, syncing the state.
-    pub(crate) async fn stop(self) {
-        match self {
-            Running::Broadcast(running) => running.stop().await,
-            Running::Raft(running) => {
-                if let Err(error) = running.stop().await {
-                    tracing::error!(%error, "the state was not synced; the next start replays the log");
-                }
-            }
-        }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use agora_group::{GroupHandle, Protocol};
+use agora_group::GroupHandle;
+use agora_group::internal::Protocol;
 use agora_storage::Directory;
 use metrics::{counter, gauge};
 use tokio::time::sleep;
@@ -20,7 +21,7 @@ pub(crate) async fn run(group: GroupHandle, directory: Directory) {
 async fn sample_status(group: &GroupHandle) {
     let (mut last_round, mut last_leader) = (None, None);
     loop {
-        let status = group.status();
+        let status = group.published_status();
         set("agora_ready", status.not_ready_because.is_none().into());
         set("agora_applied_position", status.applied);
         set("agora_committed_position", status.committed);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_group::GroupHandle;
+use agora_group::internal::{Running, spawn};
 use agora_net::{Acceptor, Credentials, Dialer};
 use agora_process::internal::{ClusterConfig, bind_server};
 use agora_proto::{customer, product};
@@ -20,10 +21,9 @@ use tonic::transport::Server;
 
 use crate::args::{Args, Kind};
 use crate::connections::{Connection, connections, secured};
-use crate::member::{self, Running};
 use crate::probes::Probes;
 use crate::service::{Disk, Service, ServiceOptions};
-use crate::{access, data, monitor, task};
+use crate::{access, data, member, monitor};
 
 /// How long a shutdown waits for calls in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -58,7 +58,7 @@ async fn start_and_serve(kind: Kind, name: &str, config: &ClusterConfig) -> anyh
     };
     let (server, probes) = (server?, Probes::new(stop.clone()));
     if let Some(listener) = server.metrics {
-        task::spawn(agora_telemetry::serve(listener, probes.http()));
+        spawn(agora_telemetry::serve(listener, probes.http()));
     }
     let directory = data::open(kind, name, config).await?;
     let node = Node::start(kind, name, config, directory, server.credentials.as_ref(), probes, stop).await?;
@@ -101,14 +101,12 @@ impl Node {
         let (group, running) = member::start(kind, config, me, directory, dialer, &mut routes).await?;
         probes.mount(group.clone(), &mut routes).await?;
         let stop_monitor = stop.clone();
-        task::spawn(
-            stop_monitor.run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())).map(drop),
-        );
+        spawn(stop_monitor.run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())).map(drop));
         let options = ServiceOptions {
             node: name.to_owned(),
             database: kind.name(),
             members: member::members(kind, config).into_iter().map(|(at, (name, _))| (at, name)).collect(),
-            roster: running.roster(),
+            roster: None,
             calls_max: config.admission.node_calls,
             call_bytes_max: config.admission.node_call_bytes,
             disk: Arc::new(move || Disk {

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agora_group::GroupHandle;
+use agora_group::internal::spawn;
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::routing::get;
@@ -11,8 +12,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
-
-use crate::task;
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -31,7 +30,7 @@ impl Probes {
     fn not_ready_because(&self) -> Option<String> {
         match self.group.get() {
             _ if self.stop.is_cancelled() => Some("stopping".into()),
-            Some(group) => group.status().not_ready_because,
+            Some(group) => group.published_status().not_ready_because,
             None => Some("loading its data".into()),
         }
     }
@@ -56,7 +55,7 @@ impl Probes {
         self.group.get_or_init(|| group);
         let (reporter, health) = tonic_health::server::health_reporter();
         report(&reporter, ServingStatus::NotServing).await;
-        task::spawn(self.clone().follow(reporter));
+        spawn(self.clone().follow(reporter));
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(agora_proto::FILE_DESCRIPTOR_SET)

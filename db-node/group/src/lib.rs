@@ -2,42 +2,46 @@
 //!
 //! [`GroupHandle`] executes encoded commands and queries linearizably, over either rotating-sequencer atomic
 //! broadcast ([`broadcast`]) or openraft ([`raft`]). The crate drives any
-//! [`StateMachine`](agora_machine::StateMachine), and knows nothing of the marketplace or its clients.
+//! `agora_machine::StateMachine`, and knows nothing of the marketplace or its clients.
 //!
-//! Both protocols run on `peer`, `snapshot`, `wal`, `status` and `replica`, which know neither of them.
+//! Three crates below it keep the protocols apart: `agora-group-raft`, `agora-group-sequencer`, and
+//! `agora-group-replica`, on which both run.
 
-pub mod broadcast;
-mod diagnostics;
-mod handle;
-mod id_floor;
-mod log_clock;
-mod machine;
-mod machine_version;
-mod member_order;
-mod peer;
-pub mod raft;
-mod recovery;
-mod replica;
-mod reporter;
-mod restore_error;
-mod runtime;
+mod compat;
+mod member;
 #[cfg(test)]
 mod simulation;
-mod snapshot;
-mod status;
-mod wal;
 
-pub use diagnostics::{Diagnostics, Era};
-pub use handle::{Answer, Command, Failure, GroupHandle, Query};
-pub use machine::{FrozenState, MachineKind};
-pub use machine_version::Unapplied;
-pub use member_order::AnotherPlace;
-pub use peer::{PeerOptions, Timing};
-pub use recovery::{RecoveryError, Seed};
-pub use replica::history::{catch_history_failure, temporary_history};
-pub use replica::{Replica, ReplicaError};
-pub use reporter::Reporter;
-pub use runtime::wall_clock_ms;
-pub use status::{GroupStatus, Members, MovedMember, Protocol, RaftMember};
+#[doc(inline)]
+pub use agora_group_replica::{
+    compat::{GroupStatus, MovedMember, Protocol},
+    diagnostics::{Diagnostics, Era},
+    handle::{Answer, Command, Failure, GroupHandle, Query},
+    machine::{FrozenState, MachineKind},
+    machine_version::Unapplied,
+    membership::{AnotherPlace, Members, RaftMember},
+    peer::{PeerOptions, Timing},
+    recovery::Seed,
+    replica::history::{catch_history_failure, temporary_history},
+    replica::{Replica, ReplicaError},
+    reporter::Reporter,
+    runtime::wall_clock_ms,
+};
+pub use compat::{RecoveryError, broadcast, raft};
 #[cfg(fuzzing)]
-pub use {broadcast::fuzz::fuzz_broadcast, peer::fuzz::fuzz_framing, raft::fuzz::fuzz_raft};
+pub use {
+    agora_group_raft::internal::fuzz_raft, agora_group_replica::peer::fuzz::fuzz_framing,
+    agora_group_sequencer::internal::fuzz_broadcast,
+};
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use agora_broadcast::Bounds;
+    pub use agora_group_replica::membership::{Changed, MemberOptions, MembershipChange, Peers};
+    pub use agora_group_replica::runtime::spawn;
+    pub use agora_group_replica::status::{GroupStatus, Protocol};
+    pub use agora_group_sequencer::internal::{BroadcastSettings, LinkFaults};
+
+    pub use crate::member::{Replication, Running};
+}

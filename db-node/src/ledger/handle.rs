@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::{Failure, GroupHandle, Protocol, RaftMember, catch_history_failure};
+use agora_group::internal::Protocol;
+use agora_group::{Failure, GroupHandle, RaftMember, catch_history_failure};
 use agora_ledger::{Total, Totals, call, snapshot};
 use agora_machine::CLUSTER_VERSION;
 use agora_proto::common::{Code, Refusal};
@@ -136,12 +137,12 @@ impl LedgerHandle {
 
     /// Why this member can't serve now.
     pub fn not_ready_because(&self) -> Option<String> {
-        self.group.status().not_ready_because
+        self.group.published_status().not_ready_because
     }
 
     /// The voters and learners, as this member knows them.
     pub fn members(&self) -> Vec<RaftMember> {
-        match self.group.status().protocol {
+        match self.group.published_status().protocol {
             Some(Protocol::Raft { members, .. }) => members,
             _ => Vec::new(),
         }

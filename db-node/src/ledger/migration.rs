@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use agora_group::raft::{self, Seats};
+use agora_group::internal::{Peers, Replication};
 use agora_group::{Seed, catch_history_failure, temporary_history};
 use agora_ledger::{Loader, Posting};
 use agora_process::internal::History;
@@ -33,7 +33,7 @@ const IDENTITY: &str = "identity";
 const LEFTOVERS: [&str; 4] = [STAGING, SCRATCH, NEW_MARKER, format2::NEW_STORE];
 
 /// Migrates the ledger in `path` to a group of this one member, if it has an earlier format. Blocks.
-pub(super) fn migrate(path: &Path, member: &Seats, history: History) -> anyhow::Result<()> {
+pub(super) fn migrate(path: &Path, member: &Peers, history: History) -> anyhow::Result<()> {
     let home = Home::lock(path)?;
     let marker = if_exists(fs::read(path.join(MARKER))).map_err(|error| unusable(path, error))?;
     let homes = std::slice::from_ref(&home);
@@ -60,7 +60,7 @@ pub(super) fn migrate(path: &Path, member: &Seats, history: History) -> anyhow::
 /// Fills the empty directories of these members with the entries. Blocks.
 pub(super) fn restore(
     paths: &[PathBuf],
-    members: &Seats,
+    members: &Peers,
     history: History,
     entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
@@ -76,7 +76,7 @@ pub(super) fn restore(
 
 fn build(
     homes: &[Home],
-    members: &Seats,
+    members: &Peers,
     history: History,
     fill: impl FnOnce(&mut Loader) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
@@ -89,7 +89,7 @@ fn build(
 /// Step 1.
 fn stage(
     homes: &[Home],
-    members: &Seats,
+    members: &Peers,
     history: History,
     fill: impl FnOnce(&mut Loader) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
@@ -102,7 +102,7 @@ fn stage(
     let (directories, seed) = (directories.collect::<anyhow::Result<Vec<_>>>()?, Seed::new(loader.finish()));
     let bootstrap = || -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        Ok(runtime.block_on(raft::bootstrap(&seed, members, &directories))?)
+        Ok(runtime.block_on(Replication::Raft.bootstrap(&seed, members, &directories))?)
     };
     // The caller's thread may be running a runtime.
     std::thread::scope(|scope| scope.spawn(bootstrap).join())

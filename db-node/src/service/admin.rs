@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_group::FrozenState;
+use agora_group::internal::spawn;
 use agora_process::{Turn, let_others_go_first};
 use agora_proto::admin::admin_server::{Admin, AdminServer};
 use agora_proto::admin::snapshot_part::Part;
@@ -17,7 +18,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Service, Shared};
-use crate::task;
 
 /// The longest hold that a node grants: well below the time for which a frontend waits by default.
 pub const HOLD_MAX: Duration = Duration::from_millis(1600);
@@ -82,7 +82,7 @@ impl Admin for AdminService {
         let (caller, stream) = mpsc::channel(1);
         let gate = self.shared.gate.clone();
         // In its own task, so that it expires whether or not the caller reads.
-        task::spawn(async move {
+        spawn(async move {
             tokio::select! {
                 () = gate.hold(duration, || drop(caller.try_send(Ok(Drained {})))) => {}
                 () = caller.closed() => {}
@@ -100,7 +100,7 @@ impl Admin for AdminService {
         let permit = Arc::clone(&self.snapshots).try_acquire_owned().map_err(busy)?;
         let (position, state) = self.pin().await?;
         let (parts, stream) = mpsc::channel(BATCHES_QUEUED);
-        task::spawn(serve(position, state, request.into_inner(), parts, permit).map(drop));
+        spawn(serve(position, state, request.into_inner(), parts, permit).map(drop));
         Ok(Response::new(stream.into()))
     }
 }

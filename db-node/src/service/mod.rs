@@ -7,7 +7,6 @@ mod admin;
 mod admission;
 mod diagnostics;
 mod gate;
-mod membership;
 mod meter;
 mod pipeline;
 mod replies;
@@ -18,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_group::GroupHandle;
+use agora_group::internal::{Changed, MembershipChange};
 use agora_group::raft::Roster;
 use agora_net::Caller;
 use agora_proto::database::database_server::{Database, DatabaseServer};
@@ -46,7 +46,7 @@ pub struct ServiceOptions {
     pub database: &'static str,
     /// The members' names in the cluster file, by member id.
     pub members: BTreeMap<usize, String>,
-    /// The handle for membership changes of a Raft group.
+    /// The handle for membership changes of a Raft group, if its `GroupHandle` refuses them.
     pub roster: Option<Roster>,
     /// The limit on calls in flight, over all streams.
     pub calls_max: usize,
@@ -85,6 +85,10 @@ struct Shared {
 impl Service {
     /// A service over this group.
     pub fn new(group: GroupHandle, options: ServiceOptions) -> Self {
+        let group = match options.roster.clone() {
+            Some(roster) => group.with_resize(Arc::new(roster)),
+            None => group,
+        };
         let shared = Shared {
             admission: Admission::new(options.calls_max, options.call_bytes_max),
             gate: Gate::default(),
@@ -133,8 +137,11 @@ impl Database for Service {
         &self,
         request: Request<ChangeSeatRequest>,
     ) -> Result<Response<ChangeSeatReply>, Status> {
-        let Shared { group, options, .. } = &*self.shared;
-        let changed = membership::change(group, options.roster.as_ref(), request.into_inner()).await?;
-        Ok(Response::new(changed))
+        let change =
+            MembershipChange::from_request(request.into_inner()).map_err(Status::invalid_argument)?;
+        match self.shared.group.change_members(change).await {
+            Changed::Overloaded => Err(Status::resource_exhausted("too many pending membership changes")),
+            changed => Ok(Response::new(changed.into_reply())),
+        }
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agora_group::{Failure, GroupStatus, Members, Protocol};
+use agora_group::internal::{GroupStatus, Protocol};
+use agora_group::{Failure, Members};
 use agora_machine::{CLUSTER_VERSION, Summary};
 use agora_proto::database::{
     BroadcastStatus, MovedMember, RaftMember, RaftStatus, StatusReply, StatusRequest, SystemStatus,
@@ -17,7 +18,7 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     let disk = Arc::clone(&shared.options.disk);
     let disk = tokio::task::spawn_blocking(move || disk());
     let disk = disk.await.map_err(|_| Status::unavailable("this node is stopping"))?;
-    let status = shared.group.status();
+    let status = shared.group.published_status();
     let names = known_names(&shared.group.members(), &shared.options.members);
     let mut reply = describe(&status, &names);
     reply.node.clone_from(&shared.options.node);
@@ -104,7 +105,7 @@ fn describe(status: &GroupStatus, known: &BTreeMap<usize, String>) -> StatusRepl
                 .iter()
                 .map(|moved| MovedMember {
                     name: name(moved.member),
-                    address: agora_net::HostPort::from(moved.address).to_string(),
+                    address: moved.address.to_string(),
                     moves: moved.moves,
                 })
                 .collect(),

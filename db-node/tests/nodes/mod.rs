@@ -106,8 +106,8 @@ impl Nodes {
         command.args(self.arguments(role, name)).envs(allocator_setting(role));
         command.stdin(Stdio::null()).env(
             "AGORA_LOG",
-            "error,agora_group::broadcast=info,agora_group::raft::election=info,\
-             agora_group::raft::start=info,agora_group::raft::status=info,openraft=off",
+            "error,agora_group_sequencer=info,agora_group_raft::election=info,\
+             agora_group_raft::start=info,agora_group_raft::status=info,openraft=off",
         );
         command
     }

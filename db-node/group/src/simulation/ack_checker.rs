@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use agora_group_replica::peer::framing::{ECHO, Reassembler};
 use agora_proto::peer::Packet;
 use agora_proto::peer::packet::Body;
 use agora_proto::raft as pb;
@@ -14,8 +15,6 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use bytes::Bytes;
 use prost::Message;
-
-use crate::peer::framing::{ECHO, Reassembler};
 
 /// A leader's term and id.
 type Leader = (u64, u64);

@@ -8,18 +8,20 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_group_replica::replica::disk::{Blocks, Staged, StateDisk};
+use agora_group_replica::replica::history::{Alarm, HistoryDisk};
+use agora_group_replica::runtime;
+use agora_group_replica::wal::{Batch, DiskHealth, LogDisk, Queue, Write};
 use agora_machine::{Change, WriteChange};
 use agora_storage::{Block, Compaction, LogBatch, StorageError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::Rng;
-use tokio::time::Instant;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 
 use super::executor;
 use super::history_disk::{HistoryImage, SimulatedHistory};
-use crate::replica::disk::{Blocks, Staged, StateDisk};
-use crate::replica::history::{Alarm, HistoryDisk};
-use crate::wal::LogDisk;
 
 /// The behaviour of `sync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -199,15 +201,21 @@ impl MemoryLog {
     pub(super) fn has_failed(&self) -> bool {
         self.0.lock().health == Health::Failed
     }
-}
 
-impl LogDisk for MemoryLog {
     fn sync_latency(&self) -> Duration {
         self.0.lock().sync_latency
     }
 
     fn is_stalled(&self) -> bool {
         self.0.lock().stalled_until.is_some_and(|until| Instant::now() < until)
+    }
+}
+
+impl LogDisk for MemoryLog {
+    fn simulated_writer(&self, health: &DiskHealth) -> Option<Queue> {
+        let (writes, queue) = mpsc::unbounded_channel();
+        runtime::spawn(write_queued(self.clone(), health.clone(), queue));
+        Some(Box::new(move |write| drop(writes.send(write))))
     }
 
     fn write(&self, batch: LogBatch) -> Result<(), StorageError> {
@@ -245,6 +253,50 @@ impl LogDisk for MemoryLog {
 
     fn meta(&self, name: &str) -> Option<Vec<u8>> {
         self.0.lock().current.meta.get(name).cloned()
+    }
+}
+
+/// The maximum latency of a write or sync: normally, and during a spike.
+const FAST: Duration = Duration::from_millis(3);
+const SLOW: Duration = Duration::from_millis(400);
+const SLOW_ONE_IN: u32 = 200;
+
+/// The WAL writer as a task, with simulated disk latency.
+async fn write_queued(
+    log: MemoryLog,
+    health: DiskHealth,
+    mut queue: mpsc::UnboundedReceiver<Box<dyn Write>>,
+) {
+    while let Some(first) = queue.recv().await {
+        let (batch, writes) = Batch::gather(first, || queue.try_recv().ok());
+        let outcome = write(&log, &health, batch).await;
+        health.end_write(&outcome);
+        writes.into_iter().for_each(|write| write.complete(outcome.clone()));
+    }
+}
+
+async fn write(log: &MemoryLog, health: &DiskHealth, batch: LogBatch) -> Result<(), Arc<StorageError>> {
+    health.begin_write()?;
+    take_time(log).await;
+    log.write(batch)?;
+    let slow = log.sync_latency();
+    if !slow.is_zero() {
+        sleep(slow).await;
+    }
+    take_time(log).await;
+    Ok(log.sync()?)
+}
+
+async fn take_time(log: &MemoryLog) {
+    let slow = executor::draw(|random| rand::Rng::random_ratio(random, 1, SLOW_ONE_IN)).unwrap_or(false);
+    if let Some(time) =
+        executor::random_below(if slow && executor::seed() != Some(executor::QUIET) { SLOW } else { FAST })
+        && time > FAST / 3
+    {
+        sleep(time).await;
+    }
+    while log.is_stalled() {
+        sleep(FAST).await;
     }
 }
 

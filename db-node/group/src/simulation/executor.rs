@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use openraft::{AsyncRuntime, OptionalSend};
-use openraft_rt_tokio::{TokioInstant, TokioRuntime};
+use agora_group_replica::runtime::{self, JoinHandle, Simulator};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -87,11 +87,6 @@ fn running() -> Option<Rc<Executor>> {
     RUNNING.with_borrow(Clone::clone)
 }
 
-/// Whether a simulation runs on this thread.
-pub(crate) fn is_running() -> bool {
-    running().is_some()
-}
-
 /// The seed of the simulation, if one runs.
 pub(crate) fn seed() -> Option<u64> {
     running().map(|executor| executor.seed)
@@ -108,6 +103,7 @@ fn run_boxed<T: 'static>(seed: u64, main: Pin<Box<dyn Future<Output = T>>>) -> (
     tokio.unwrap().block_on(async move {
         let executor = Rc::new(Executor::new(seed));
         RUNNING.set(Some(Rc::clone(&executor)));
+        runtime::set_simulator(Some(&Installed));
         let _end = End;
         let done = Rc::new(RefCell::new(None));
         let result = Rc::clone(&done);
@@ -131,6 +127,7 @@ impl Drop for End {
             let tasks = std::mem::take(&mut *executor.tasks.borrow_mut());
             drop(tasks);
         }
+        runtime::set_simulator(None);
         RUNNING.set(None);
     }
 }
@@ -204,18 +201,37 @@ impl Executor {
     }
 }
 
-/// Spawns a task in the caller's process.
-pub(crate) fn spawn<T: OptionalSend + 'static>(
-    task: impl Future<Output = T> + OptionalSend + 'static,
-) -> JoinHandle<T> {
-    spawn_boxed(Box::pin(task))
-}
+/// Gives the members' code the executor that runs on this thread.
+struct Installed;
 
-/// Boxed, to avoid one instantiation per future type.
-fn spawn_boxed<T: OptionalSend + 'static>(task: Pin<Box<dyn Future<Output = T> + Send>>) -> JoinHandle<T> {
-    match running() {
-        Some(executor) => spawn_on(executor.current.get(), task),
-        None => JoinHandle::Tokio(tokio::spawn(task)),
+impl Simulator for Installed {
+    /// The task belongs to the caller's process.
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        let executor = running().unwrap();
+        executor.begin(executor.current.get(), task);
+    }
+
+    /// Runs the work inline, after a random delay.
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        let takes = self.random_below(WORK_MAX);
+        self.spawn(Box::pin(async move {
+            if takes > WORK_MAX / 2 {
+                tokio::time::sleep(takes).await;
+            }
+            work();
+        }));
+    }
+
+    fn random_below(&self, limit: Duration) -> Duration {
+        random_below(limit).unwrap()
+    }
+
+    /// The calling process's wall clock.
+    fn clock_ms(&self) -> u64 {
+        let executor = running().unwrap();
+        let passed = u64::try_from(executor.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let ahead = executor.current.get().and_then(|at| executor.clocks_ahead_ms.borrow().get(&at).copied());
+        (EPOCH_MS + passed).saturating_add_signed(ahead.unwrap_or(0))
     }
 }
 
@@ -233,19 +249,6 @@ pub(crate) fn spawn_on<T: 'static>(
         executor.begin(process, Box::pin(task));
     }
     JoinHandle::Simulated(result)
-}
-
-/// Runs blocking work inline, after a random delay.
-pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    match random_below(WORK_MAX) {
-        Some(takes) => spawn(async move {
-            if takes > WORK_MAX / 2 {
-                tokio::time::sleep(takes).await;
-            }
-            work()
-        }),
-        None => JoinHandle::Tokio(tokio::task::spawn_blocking(work)),
-    }
 }
 
 /// Drops all tasks of a process. Must be called from outside that process.
@@ -285,17 +288,6 @@ pub(crate) fn set_clock_ahead(process: usize, ms: i64) {
     }
 }
 
-/// The calling process's wall clock.
-pub(crate) fn clock_ms() -> u64 {
-    let Some(executor) = running() else {
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO);
-        return u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-    };
-    let passed = u64::try_from(executor.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let ahead = executor.current.get().and_then(|at| executor.clocks_ahead_ms.borrow().get(&at).copied());
-    (EPOCH_MS + passed).saturating_add_signed(ahead.unwrap_or(0))
-}
-
 /// Draws from the simulation's randomness, if one runs.
 pub(crate) fn draw<T>(draw: impl FnOnce(&mut StdRng) -> T) -> Option<T> {
     running().map(|executor| draw(&mut executor.random.borrow_mut()))
@@ -306,91 +298,9 @@ pub(crate) fn random_below(limit: Duration) -> Option<Duration> {
     draw(|random| random.random_range(Duration::ZERO..limit))
 }
 
-pub enum JoinHandle<T> {
-    Tokio(tokio::task::JoinHandle<T>),
-    Simulated(oneshot::Receiver<T>),
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    #[error(transparent)]
-    Tokio(tokio::task::JoinError),
-    #[error("its process was killed")]
-    Killed,
-}
-
-impl<T> Future for JoinHandle<T> {
-    type Output = Result<T, JoinError>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.get_mut() {
-            JoinHandle::Tokio(handle) => Pin::new(handle).poll(context).map_err(JoinError::Tokio),
-            JoinHandle::Simulated(result) => Pin::new(result).poll(context).map_err(|_| JoinError::Killed),
-        }
-    }
-}
-
-/// openraft's runtime: the simulation's, or tokio's where none runs.
-#[derive(Debug)]
-pub struct SimulatedRuntime(TokioRuntime);
-
-impl AsyncRuntime for SimulatedRuntime {
-    type JoinError = JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
-    type Sleep = tokio::time::Sleep;
-    type Instant = TokioInstant;
-    type TimeoutError = tokio::time::error::Elapsed;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
-    // For election timeouts only, whose configured range has a single value.
-    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
-    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
-    type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
-
-    fn spawn<T>(future: T) -> JoinHandle<T::Output>
-    where
-        T: Future + OptionalSend + 'static,
-        T::Output: OptionalSend + 'static,
-    {
-        spawn(future)
-    }
-
-    fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
-    }
-
-    fn sleep_until(deadline: TokioInstant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
-    }
-
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        tokio::time::timeout(duration, future)
-    }
-
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: TokioInstant,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
-    }
-
-    fn is_panic(error: &JoinError) -> bool {
-        matches!(error, JoinError::Tokio(error) if error.is_panic())
-    }
-
-    fn thread_rng() -> Self::ThreadLocalRng {
-        TokioRuntime::thread_rng()
-    }
-
-    fn new(threads: usize) -> Self {
-        SimulatedRuntime(TokioRuntime::new(threads))
-    }
-
-    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
-        self.0.block_on(future)
-    }
+#[test]
+fn only_the_thread_of_a_simulation_is_simulated_and_only_while_it_runs() {
+    let look = || (runtime::is_simulated(), runtime::scaled("real", "small"));
+    let (seen, _) = run(QUIET, async move { [look(), std::thread::spawn(look).join().unwrap()] });
+    assert_eq!((seen, look()), ([(true, "small"), (false, "real")], (false, "real")));
 }

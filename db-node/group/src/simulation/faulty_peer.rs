@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use agora_group_replica::peer::{Dial, Lane, Replies};
 use agora_machine::StateMachine;
 use agora_proto::peer::packet::Body;
 use agora_proto::peer::{Hello, Packet};
@@ -28,7 +29,6 @@ use super::machine::{Counters, add};
 use super::network::{Endpoint, Network};
 use super::scenario::{TIMEOUT, number_from_environment, with_a_leader};
 use super::world::{World, address};
-use crate::peer::{Dial, Lane, Replies};
 
 /// The default of `AGORA_SEEDS`.
 const SEEDS: u64 = 12;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agora_group_replica::peer::Lane;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -11,7 +12,6 @@ use super::executor::{self, QUIET};
 use super::machine::add;
 use super::scenario::{number_from_environment, with_a_leader};
 use super::world::World;
-use crate::peer::Lane;
 
 const GAP_MAX: Duration = Duration::from_secs(5);
 /// As long as the database client waits before it asks another node.

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use agora_group_replica::replica::history::{HistoryDisk, HistoryFailure};
 use agora_machine::{HistoryStore, HistoryView, MemoryHistory, TableId};
 use agora_storage::StorageError;
 use parking_lot::Mutex;
-
-use crate::replica::history::{HistoryDisk, HistoryFailure};
 
 /// A few commands fill it.
 const BUFFER_BYTES: usize = 2000;

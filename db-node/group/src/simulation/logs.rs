@@ -11,7 +11,7 @@ pub(super) fn show_logs() {
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
-/// Captures this crate's warnings and errors on this thread, one per line.
+/// Captures the members' warnings and errors on this thread, one per line.
 pub(super) fn during(simulation: impl FnOnce()) -> String {
     // With only one subscriber, `tracing` disables a callsite globally if another thread hits it first.
     show_logs();

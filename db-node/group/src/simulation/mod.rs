@@ -14,8 +14,8 @@
 //! A failure prints its seed. `AGORA_SEED=n` replays it, and `AGORA_SEEDS=n` sets the number of runs:
 //!
 //! ```sh
-//! AGORA_SEEDS=2000 cargo test --config profile.dev.package.agora-group.opt-level=1 \
-//!     --config profile.dev.package.validit.debug-assertions=true -p agora-group --lib simulation::tests::groups -- --include-ignored --nocapture
+//! AGORA_SEEDS=2000 cargo test --config profile.dev.package.validit.debug-assertions=true \
+//!     -p agora-group --lib simulation::tests::groups -- --include-ignored --nocapture
 //! ```
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
@@ -23,18 +23,17 @@ mod ack_checker;
 mod catch_up;
 mod disk_faults;
 mod disks;
-pub(crate) mod executor;
+mod executor;
 mod failover;
 mod faults;
 mod faulty_peer;
 mod gray;
 mod history;
 mod history_disk;
-pub(crate) mod log_writer;
 mod logs;
 mod lost_disks;
 #[path = "../../tests/support/mod.rs"]
-pub(crate) mod machine;
+mod machine;
 mod network;
 mod outbox_tests;
 mod pipelining;

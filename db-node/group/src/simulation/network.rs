@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_group_replica::peer::framing::ECHO;
+use agora_group_replica::peer::{Dial, Lane, Packets, PeerService, Replies};
 use agora_net::HostPort;
 use agora_proto::peer::Packet;
 use agora_proto::peer::packet::Body;
@@ -23,8 +25,6 @@ use tonic::Status;
 
 use super::ack_checker::{AckChecker, Tap};
 use super::executor;
-use crate::peer::framing::ECHO;
-use crate::peer::{Dial, Lane, Packets, PeerService, Replies};
 
 /// The maximum message delay at each jitter level.
 pub(super) const DELAYS_MAX: [Duration; 3] =

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agora_group_replica::replica::disk::StateDisk;
 use agora_machine::{Record, StateMachine, Timestamp};
 use agora_product::ProductDb;
 use bytes::Bytes;
@@ -9,8 +10,7 @@ use bytes::Bytes;
 use super::disks::MemoryState;
 use super::executor;
 use super::workload::{Workload, newest_version};
-use crate::replica::disk::StateDisk;
-use crate::replica::{Replica, ReplicaError};
+use crate::{Replica, ReplicaError};
 
 const ENTRIES: u8 = 60;
 const UPGRADE: u8 = 15;

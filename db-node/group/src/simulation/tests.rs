@@ -19,8 +19,7 @@ use super::logs::{self, show_logs};
 use super::scenario::{TIMEOUT, number_from_environment, with_a_leader, write_within};
 use super::workload::Workload;
 use super::world::{Summary, World};
-use crate::handle::Failure;
-use crate::status::Protocol;
+use crate::{Failure, Protocol};
 
 /// The default of `AGORA_SEEDS`.
 const SEEDS: u64 = 24;

@@ -11,7 +11,7 @@ use super::executor::{self, QUIET};
 use super::faulty_peer::Stream;
 use super::scenario::{TIMEOUT, with_a_leader, write_within};
 use super::world::World;
-use crate::status::Protocol;
+use crate::Protocol;
 
 const SECOND: Duration = Duration::from_secs(1);
 

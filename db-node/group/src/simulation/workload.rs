@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::machine::{Counters, add, number};
-use crate::machine::MachineKind;
+use crate::MachineKind;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Workload {

@@ -6,6 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_group_raft::internal::{Loaded, LogStore, Running, start_loaded};
+use agora_group_replica::membership::{Action, Changed, MembershipChange, Peers};
 use agora_net::HostPort;
 use rand::Rng;
 use tokio::time::{Instant, sleep};
@@ -15,10 +17,7 @@ use super::executor;
 use super::history::{Call, Operation, Outcome, violation};
 use super::network::{Endpoint, Network};
 use super::workload::Workload;
-use crate::handle::{Failure, GroupHandle};
-use crate::raft::{Action, Changed, Loaded, LogStore, MembershipChange, Peers, Running, start_loaded};
-use crate::replica::Replica;
-use crate::status::Protocol;
+use crate::{Failure, GroupHandle, Protocol, Replica};
 
 const COUNTERS: [&str; 3] = ["a", "b", "c"];
 /// A client's longest pause between calls.

@@ -1,0 +1,103 @@
+//! Bootstraps a Raft group from a surviving member or a backup. See [`agora_group_replica::recovery`].
+
+use std::collections::BTreeMap;
+
+use agora_group_replica::machine::MachineKind;
+use agora_group_replica::machine_version::{self, Unapplied};
+use agora_group_replica::membership::Peers;
+use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
+use agora_machine::Timestamp;
+use agora_proto::raft::AppliedPosition;
+use agora_storage::Directory;
+use openraft::EntryPayload;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use prost::Message;
+use tokio::sync::watch;
+
+use crate::log::store::{LogStore, READ_BYTES};
+use crate::state_machine::StateMachineStore;
+use crate::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
+use crate::{group_id, wire};
+
+/// Bootstraps a group from a survivor's data, and returns its initial log index. `directories` are empty, and
+/// in member id order. Blocks.
+///
+/// # Errors
+/// The survivor's data is unusable, or a disk fails. The new directories must then be discarded.
+pub async fn recover(
+    kind: MachineKind,
+    survivor: &Directory,
+    members: &Peers,
+    directories: &[Directory],
+) -> Result<u64, RecoveryError> {
+    let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
+    let first = directories.first().ok_or_else(nothing)?;
+    let is_incompatible = machine_version::is_incompatible(kind.version, &survivor.log());
+    let log = LogStore::open(survivor.log()).map_err(RecoveryError::Log)?;
+    let replica = open_copy(kind, survivor, first)?;
+    let machine = StateMachineStore::new(replica.clone(), log.clone(), watch::channel(0).0);
+    let mut machine = machine.map_err(RecoveryError::Log)?;
+    let (applied, _) = machine.applied_state().await.map_err(log_failed)?;
+    let mut next = applied.map_or(0, |id| id.index + 1);
+    loop {
+        let entries = log.read(next, u64::MAX, READ_BYTES).await.map_err(log_failed)?;
+        let Some(last) = entries.last() else { break };
+        next = last.log_id.index + 1;
+        let has_commands = entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
+        if is_incompatible && has_commands {
+            return Err(Unapplied { directory: survivor.path().display().to_string() }.into());
+        }
+        let entries =
+            futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))).collect::<Vec<_>>());
+        machine.apply(entries).await.map_err(log_failed)?;
+    }
+    drop(machine);
+    let position = AppliedPosition::decode(&*replica.position().ok_or_else(nothing)?).map_err(log_failed)?;
+    let applied = wire::log_id(position.log_id.ok_or_else(nothing)?);
+    let seed = Seed::recovered(replica, applied.index, Timestamp(position.time_ms))?;
+    bootstrap_in_term(applied.leader_id.term, &seed, members, directories).await?;
+    Ok(seed.index)
+}
+
+/// Bootstraps a group from `seed`. `directories` are empty, and in member id order. Blocks.
+///
+/// # Errors
+/// A disk fails. The directories must then be discarded.
+pub async fn bootstrap(seed: &Seed, members: &Peers, directories: &[Directory]) -> Result<(), RecoveryError> {
+    bootstrap_in_term(1, seed, members, directories).await
+}
+
+async fn bootstrap_in_term(
+    term: u64,
+    seed: &Seed,
+    members: &Peers,
+    directories: &[Directory],
+) -> Result<(), RecoveryError> {
+    let ids = members.keys().zip(directories);
+    let ids = ids.map(|(id, directory)| NodeId::new(*id, directory.disk().as_u128()));
+    let info =
+        members.values().map(|(name, address)| Member { name: name.clone(), address: address.to_string() });
+    let nodes: BTreeMap<NodeId, Member> = ids.zip(info).collect();
+    let Some(initiator) = nodes.keys().next().copied() else { return Ok(()) };
+    let upto = LogId::new(LeaderId { term, node_id: initiator }, seed.index);
+    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes).map_err(log_failed)?;
+    let position = AppliedPosition {
+        log_id: Some(wire::log_id_to_pb(upto)),
+        membership: Some(wire::stored_membership_to_pb(&StoredMembership::new(Some(upto), membership))),
+        time_ms: seed.time.0,
+        group: group_id::recovered_by(initiator),
+    };
+    for directory in directories {
+        seed.install(directory, &position.encode_to_vec())?;
+        let mut log = LogStore::open(directory.log()).map_err(RecoveryError::Log)?;
+        // Makes the first election use a higher term than the seed's.
+        log.save_vote(&Vote::new(term, initiator)).await.map_err(log_failed)?;
+        log.purge(upto).await.map_err(log_failed)?;
+        directory.log().sync()?;
+    }
+    Ok(())
+}
+
+fn log_failed(error: impl std::fmt::Display) -> RecoveryError {
+    RecoveryError::Log(error.to_string())
+}

@@ -1,0 +1,330 @@
+//! The interface of a group, as used by the gRPC service.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use agora_machine::{Malformed, Summary};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
+
+use crate::diagnostics::Diagnostics;
+use crate::log_clock::LogClock;
+use crate::machine::FrozenState;
+use crate::membership::{Changed, Members, MembershipChange};
+use crate::runtime;
+use crate::status::{GroupStatus, Protocol};
+
+/// Pending checksum requests. They run one at a time, because each scans the whole state on a blocking thread
+/// that applying may need.
+const CHECKSUMS: usize = 16;
+/// No protobuf message starts with 0, so every cluster version commits this entry and then refuses it. It
+/// spans several packets, to fail where an MTU is wrong.
+static NO_OP: [u8; 4096] = [0; 4096];
+
+/// Why a group did not answer. A refusal by the state machine is an answer, not a failure.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The command or query is malformed. It had no effect.
+    #[error("{0}")]
+    Malformed(String),
+    /// A queue is full. The call had no effect, and may be retried.
+    #[error("too many requests in flight; retry after {} ms", retry_after.as_millis())]
+    Overloaded {
+        /// The suggested delay before a retry.
+        retry_after: Duration,
+    },
+    /// This node can't serve now. The call had no effect, and may be retried on another node.
+    #[error("unavailable: {0}")]
+    Unavailable(String),
+    /// The command may have been applied, or may still be. Retry it with the same idempotency key.
+    #[error("the outcome is unknown: {0}")]
+    OutcomeUnknown(String),
+}
+
+impl Failure {
+    /// [`Failure::Overloaded`] with the default delay.
+    #[must_use]
+    pub const fn overloaded() -> Failure {
+        Failure::Overloaded { retry_after: Duration::from_millis(50) }
+    }
+}
+
+/// A queued command and its response channel.
+#[derive(Debug)]
+pub struct Command {
+    /// The encoded command, which has passed `StateMachine::check`.
+    pub command: Bytes,
+    /// Receives the state machine's response.
+    pub answer: oneshot::Sender<Result<Bytes, Failure>>,
+}
+
+/// A queued linearizable query and its response channel.
+#[derive(Debug)]
+pub struct Query {
+    /// The encoded query.
+    pub query: Bytes,
+    /// Receives the state machine's response.
+    pub answer: oneshot::Sender<Result<Bytes, Failure>>,
+}
+
+/// The future response to a command or query. Dropping it may cancel the call.
+#[derive(Debug)]
+#[must_use = "dropping it may cancel the call"]
+pub struct Answer {
+    answered: oneshot::Receiver<Result<Bytes, Failure>>,
+    /// The failure to report if the group stops without responding.
+    if_stopped: fn(String) -> Failure,
+}
+
+impl Answer {
+    fn of(
+        taken: Result<(), Failure>,
+        mut answered: oneshot::Receiver<Result<Bytes, Failure>>,
+        if_stopped: fn(String) -> Failure,
+    ) -> Self {
+        if let Err(failure) = taken {
+            let answer;
+            (answer, answered) = oneshot::channel();
+            // Cannot fail: the receiver is still in scope.
+            let _ = answer.send(Err(failure));
+        }
+        Answer { answered, if_stopped }
+    }
+}
+
+impl Future for Answer {
+    type Output = Result<Bytes, Failure>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let answered = Pin::new(&mut self.answered).poll(context);
+        answered.map(|answered| {
+            answered.unwrap_or_else(|_| Err((self.if_stopped)("this node is stopping".into())))
+        })
+    }
+}
+
+/// A protocol's way to change the members of its group.
+pub trait Resize: Send + Sync {
+    /// The committed list, unless the protocol publishes it in its status or knows none.
+    fn members(&self) -> Option<Members> {
+        None
+    }
+    fn submit(&self, change: MembershipChange) -> BoxFuture<'_, Changed>;
+}
+
+type TakeSnapshot = Arc<dyn Fn() -> (u64, Arc<dyn FrozenState>) + Send + Sync>;
+
+/// A group, as its service sees it. Cheap to clone.
+#[derive(Clone)]
+pub struct GroupHandle {
+    check: fn(&[u8]) -> Result<(), Malformed>,
+    commands: mpsc::Sender<Command>,
+    queries: mpsc::Sender<Query>,
+    status: Arc<dyn Fn() -> GroupStatus + Send + Sync>,
+    checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
+    checksum_permits: Arc<Semaphore>,
+    /// Held during a checksum computation.
+    checksum_lock: Arc<Mutex<()>>,
+    diagnostics: watch::Receiver<Diagnostics>,
+    clock: LogClock,
+    snapshot: Option<TakeSnapshot>,
+    resize: Option<Arc<dyn Resize>>,
+}
+
+impl GroupHandle {
+    /// Creates a handle over a driver's queues, whose capacities bound the waiting calls. `checksum`
+    /// implements [`GroupHandle::checksum_at`], and runs on a blocking thread.
+    #[doc(hidden)]
+    pub fn over(
+        check: fn(&[u8]) -> Result<(), Malformed>,
+        commands: mpsc::Sender<Command>,
+        queries: mpsc::Sender<Query>,
+        status: Arc<dyn Fn() -> GroupStatus + Send + Sync>,
+        checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
+    ) -> Self {
+        let (checksum_permits, checksum_lock) = (Arc::new(Semaphore::new(CHECKSUMS)), Arc::default());
+        GroupHandle {
+            check,
+            commands,
+            queries,
+            status,
+            checksum,
+            checksum_permits,
+            checksum_lock,
+            diagnostics: watch::Sender::default().subscribe(),
+            clock: LogClock::default(),
+            snapshot: None,
+            resize: None,
+        }
+    }
+
+    pub(crate) fn with_state(
+        self,
+        clock: LogClock,
+        snapshot: TakeSnapshot,
+        diagnostics: watch::Receiver<Diagnostics>,
+    ) -> Self {
+        GroupHandle { clock, snapshot: Some(snapshot), diagnostics, ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn with_resize(self, resize: Arc<dyn Resize>) -> Self {
+        GroupHandle { resize: Some(resize), ..self }
+    }
+
+    /// The latest member list that this node knows to be committed.
+    pub fn members(&self) -> Members {
+        match self.published_status().protocol {
+            Some(Protocol::Raft { members, members_since, group, .. }) => {
+                Members::new(group, members_since, members)
+            }
+            _ => self.resize.as_ref().and_then(|resize| resize.members()).unwrap_or_default(),
+        }
+    }
+
+    /// Adds or removes a member, and retries transient failures for about ten seconds.
+    #[doc(hidden)]
+    pub async fn change_members(&self, change: MembershipChange) -> Changed {
+        match &self.resize {
+            Some(resize) => resize.submit(change).await,
+            None => Changed::Refused("the members of this group are fixed".into()),
+        }
+    }
+
+    /// The latest epochs or terms, and the links that are down.
+    pub fn diagnostics(&self) -> Diagnostics {
+        self.diagnostics.borrow().clone()
+    }
+
+    /// Replicates an entry that only advances log time. Any response shows that the group commits.
+    pub fn execute_no_op(&self) -> Answer {
+        self.execute_unchecked(Bytes::from_static(&NO_OP))
+    }
+
+    pub(crate) fn clock(&self) -> LogClock {
+        self.clock.clone()
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.commands.is_closed()
+    }
+
+    /// The system tables as this node has applied them, if the state machine has any.
+    pub fn system(&self) -> Option<Summary> {
+        self.clock.system()
+    }
+
+    /// The last applied position and the state at it, in constant time. Blocks while a batch is applied.
+    /// `None` for a handle made by [`GroupHandle::new`].
+    pub fn snapshot(&self) -> Option<(u64, Arc<dyn FrozenState>)> {
+        self.snapshot.as_ref().map(|take| take())
+    }
+
+    /// Replicates a control entry, which `check` refuses from clients.
+    #[doc(hidden)]
+    pub fn execute_unchecked(&self, command: Bytes) -> Answer {
+        let (answer, answered) = oneshot::channel();
+        if agora_sabotage::refuses_writes() {
+            return Answer::of(Err(Failure::overloaded()), answered, Failure::OutcomeUnknown);
+        }
+        let taken = self.commands.try_send(Command { command, answer }).map_err(refused);
+        Answer::of(taken, answered, Failure::OutcomeUnknown)
+    }
+
+    /// Submits a command at once. The future yields the state machine's response when the command is durable
+    /// on a quorum and applied. Of the failures, only [`Failure::OutcomeUnknown`] may have taken effect.
+    pub fn execute(&self, command: Bytes) -> Answer {
+        match (self.check)(&command) {
+            Ok(()) => self.execute_unchecked(command),
+            Err(malformed) => Answer::of(
+                Err(Failure::Malformed(malformed.0)),
+                oneshot::channel().1,
+                Failure::OutcomeUnknown,
+            ),
+        }
+    }
+
+    /// Answers a query from a state that includes every command acknowledged before this call. A query changes nothing, so after any
+    /// [`Failure`] it may be repeated elsewhere.
+    pub fn query(&self, query: Bytes) -> Answer {
+        let (answer, answered) = oneshot::channel();
+        let taken = self.queries.try_send(Query { query, answer }).map_err(refused);
+        Answer::of(taken, answered, Failure::Unavailable)
+    }
+
+    /// The latest published status.
+    #[doc(hidden)]
+    pub fn published_status(&self) -> GroupStatus {
+        (self.status)()
+    }
+
+    /// The last applied position and the state's checksum there. Each call scans the whole state.
+    ///
+    /// # Errors
+    /// Too many checksums are pending, or the node is stopping.
+    pub async fn checksum(&self) -> Result<(u64, u32), Failure> {
+        self.checksum_at(0).await
+    }
+
+    /// As [`GroupHandle::checksum`], but at `position`. Falls back to the current position if the node has
+    /// passed it, or does not reach it within a few seconds.
+    ///
+    /// # Errors
+    /// As [`GroupHandle::checksum`].
+    pub async fn checksum_at(&self, position: u64) -> Result<(u64, u32), Failure> {
+        let _permit = self.checksum_permits.try_acquire().map_err(|_| Failure::overloaded())?;
+        let guard = Arc::clone(&self.checksum_lock).lock_owned().await;
+        let checksum = Arc::clone(&self.checksum);
+        let computed = runtime::blocking(move || {
+            // The computation holds the lock, because it outlives a cancelled caller.
+            let _guard = guard;
+            checksum(position)
+        })
+        .await;
+        computed.map_err(|_| Failure::Unavailable("this node is stopping".into()))
+    }
+}
+
+fn refused<T>(error: mpsc::error::TrySendError<T>) -> Failure {
+    match error {
+        mpsc::error::TrySendError::Full(_) => Failure::overloaded(),
+        mpsc::error::TrySendError::Closed(_) => Failure::Unavailable("this node is stopping".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use futures::FutureExt;
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn checksums_run_one_at_a_time_from_a_bounded_queue() {
+        let is_computed = AtomicBool::new(false);
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let released = parking_lot::Mutex::new(released);
+        let checksum = move |_| {
+            assert!(!is_computed.swap(true, Ordering::SeqCst), "two at a time");
+            // Until the other end is dropped.
+            let _ = released.lock().recv();
+            std::thread::sleep(Duration::from_millis(1));
+            is_computed.store(false, Ordering::SeqCst);
+            (7, 9)
+        };
+        let (commands, queries) = (mpsc::channel(1).0, mpsc::channel(1).0);
+        let status = Arc::new(GroupStatus::default);
+        let group = GroupHandle::over(|_| Ok(()), commands, queries, status, Arc::new(checksum));
+        let mut asked = join_all((0..CHECKSUMS).map(|_| group.checksum()));
+        assert_eq!((&mut asked).now_or_never(), None);
+        assert_eq!(group.checksum().await, Err(Failure::overloaded()));
+        drop(release);
+        let results = asked.await;
+        assert!(results.iter().all(|results| *results == Ok((7, 9))), "{results:?}");
+    }
+}

@@ -1,0 +1,194 @@
+//! Type-erased state machines, so that the replication code is compiled only once.
+
+use std::sync::Arc;
+
+use agora_machine::{
+    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
+};
+use bytes::Bytes;
+
+use crate::machine_version::MachineVersion;
+
+/// Builds a state machine from its records.
+type Load = fn(&mut dyn Iterator<Item = Record>, &History) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
+
+/// The version, command validator and constructor of a state machine type.
+#[derive(Clone, Copy, Debug)]
+pub struct MachineKind {
+    #[doc(hidden)]
+    pub version: MachineVersion,
+    #[doc(hidden)]
+    pub check: fn(&[u8]) -> Result<(), Malformed>,
+    pub(crate) load: Load,
+    /// What a Raft member's handshake gives as its protocol.
+    #[doc(hidden)]
+    pub raft_name: &'static str,
+}
+
+impl MachineKind {
+    /// The kind of `M`.
+    #[must_use]
+    pub fn of<M: StateMachine>() -> MachineKind {
+        MachineKind {
+            version: MachineVersion { own: M::RULES, replays_from: M::REPLAYS_FROM },
+            check: M::check,
+            load: |records, history| Ok(Box::new(M::load_with(records, history)?)),
+            raft_name: "raft",
+        }
+    }
+
+    /// Names its Raft group in the handshake, so that the members refuse those of the cluster's other Raft group.
+    #[must_use]
+    pub fn in_raft_group(self, name: &'static str) -> MachineKind {
+        MachineKind { raft_name: name, ..self }
+    }
+}
+
+/// The dyn-compatible part of [`StateMachine`].
+pub(crate) trait AnyMachine: FrozenState {
+    fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes>;
+    fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
+    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>>;
+    fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
+    fn take_changes(&mut self) -> Changes;
+    fn system(&self) -> Option<Summary>;
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows>;
+    fn command_reads_history(&self, command: &[u8]) -> bool;
+    fn query_reads_history(&self, query: &[u8]) -> bool;
+    fn cloned(&self) -> Box<dyn AnyMachine>;
+    /// Takes a snapshot in constant time.
+    fn frozen(&self) -> Arc<dyn FrozenState>;
+}
+
+impl<M: StateMachine> AnyMachine for M {
+    fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes> {
+        StateMachine::apply_all(self, commands)
+    }
+    fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
+        StateMachine::query(self, local_now, query)
+    }
+    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
+        StateMachine::query_all(self, local_now, queries)
+    }
+    fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
+        StateMachine::maintenance(self, local_now)
+    }
+    fn take_changes(&mut self) -> Changes {
+        StateMachine::take_changes(self)
+    }
+    fn system(&self) -> Option<Summary> {
+        StateMachine::system(self)
+    }
+    fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        StateMachine::live_records(self)
+    }
+    fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
+        StateMachine::history_rows(self)
+    }
+    fn command_reads_history(&self, command: &[u8]) -> bool {
+        StateMachine::command_reads_history(self, command)
+    }
+    fn query_reads_history(&self, query: &[u8]) -> bool {
+        StateMachine::query_reads_history(self, query)
+    }
+
+    fn cloned(&self) -> Box<dyn AnyMachine> {
+        Box::new(self.clone())
+    }
+
+    fn frozen(&self) -> Arc<dyn FrozenState> {
+        Arc::new(self.clone())
+    }
+}
+
+/// An immutable state, for snapshots and checksums.
+pub trait FrozenState: Send + Sync {
+    /// All records, in a fixed order.
+    fn records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
+
+    /// Derived index entries, which the checksum also covers.
+    fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        Box::new(std::iter::empty())
+    }
+
+    /// The checksum of all records and indexes in their order.
+    fn checksum(&self) -> u32 {
+        let mut hasher = crc32fast::Hasher::new();
+        for record in self.records().chain(self.indexes()) {
+            for part in [&record.key, &record.value] {
+                hasher.update(&(part.len() as u64).to_be_bytes());
+                hasher.update(part);
+            }
+        }
+        hasher.finalize()
+    }
+}
+
+impl<M: StateMachine> FrozenState for M {
+    fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        StateMachine::records(self)
+    }
+    fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        StateMachine::indexes(self)
+    }
+}
+
+pub struct EmptyState;
+
+impl FrozenState for EmptyState {
+    fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+        Box::new(std::iter::empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A state machine with one index entry and no records.
+    #[derive(Clone, Default)]
+    struct Indexed(&'static str);
+
+    impl StateMachine for Indexed {
+        const RULES: u32 = 1;
+
+        fn check(_: &[u8]) -> Result<(), Malformed> {
+            Ok(())
+        }
+
+        fn apply(&mut self, _: Timestamp, _: &[u8]) -> Bytes {
+            Bytes::new()
+        }
+
+        fn query(&self, _: Timestamp, _: &[u8]) -> Result<Bytes, Malformed> {
+            Ok(Bytes::new())
+        }
+
+        fn maintenance(&self, _: Timestamp) -> Option<Bytes> {
+            None
+        }
+
+        fn take_changes(&mut self) -> Changes {
+            Changes::default()
+        }
+
+        fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+            Box::new(std::iter::empty())
+        }
+
+        fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
+            Box::new(std::iter::once(Record { key: "word".into(), value: self.0.into() }))
+        }
+
+        fn load(_: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {
+            Ok(Indexed::default())
+        }
+    }
+
+    #[test]
+    fn equal_records_with_different_indexes_have_different_checksums() {
+        assert_eq!(Indexed("1").checksum(), Indexed("1").checksum());
+        assert_ne!(Indexed("1").checksum(), Indexed("2").checksum());
+    }
+}

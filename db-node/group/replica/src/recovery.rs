@@ -1,0 +1,134 @@
+//! Bootstraps a new group whose members all start with one state: that of a surviving member (a protocol's `recover`), or
+//! that of a backup (`bootstrap`). Members of the old group are rejected, and its ids are not reused.
+//!
+//! Recovery applies the survivor's whole log, even entries not known to be committed: none was reported as failed.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use agora_machine::{StateMachine, Summary, Timestamp, raise_id_floor};
+use agora_storage::{Directory, LogBatch, StateStore, StorageError};
+use bytes::Bytes;
+
+use crate::machine::{FrozenState, MachineKind};
+use crate::machine_version::{self, Unapplied};
+use crate::replica::{Replica, ReplicaError};
+
+/// Why a group can't be recovered or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// The node never joined a group, or the new member list is empty.
+    #[error("{0} holds no data of a group")]
+    Nothing(PathBuf),
+    /// A data directory failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The state can't be loaded or updated.
+    #[error("the state can't be used: {0}")]
+    State(#[from] ReplicaError),
+    /// The log is invalid, and its protocol has an error type for that.
+    #[error(transparent)]
+    Protocol(Box<dyn std::error::Error + Send + Sync>),
+    /// The log has commands that the previous state-machine version did not apply.
+    #[error(transparent)]
+    Unapplied(#[from] Unapplied),
+    /// The log can't be read or written for another reason.
+    #[error("the log can't be used: {0}")]
+    Log(String),
+}
+
+/// The initial state of a new group, with its id floor raised.
+pub struct Seed {
+    state: Arc<dyn FrozenState>,
+    kind: MachineKind,
+    /// Where log time continues.
+    #[doc(hidden)]
+    pub time: Timestamp,
+    /// The slot or log index of the state. Never 0, or a later member would replay the log onto an empty state.
+    #[doc(hidden)]
+    pub index: u64,
+}
+
+impl Seed {
+    /// From the state in a backup.
+    pub fn new<M: StateMachine>(mut state: M) -> Seed {
+        let time = state.log_time();
+        state.apply(time, &id_floor_command(state.system()));
+        Seed { state: Arc::new(state), kind: MachineKind::of::<M>(), time, index: 1 }
+    }
+
+    /// From a replica that has applied all of a survivor's log.
+    #[doc(hidden)]
+    pub fn recovered(replica: Replica, index: u64, time: Timestamp) -> Result<Seed, ReplicaError> {
+        let system = replica.clock().system();
+        let time = system.as_ref().map_or(time, |system| system.time.max(time));
+        replica.apply(&[(time, id_floor_command(system))], replica.position().unwrap_or_default())?;
+        Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1) })
+    }
+
+    #[doc(hidden)]
+    pub fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), ReplicaError> {
+        directory.log().write(LogBatch {
+            meta: vec![machine_version::meta(self.kind.version)],
+            ..LogBatch::default()
+        })?;
+        Replica::seed(self.kind, &directory.state(), &*self.state, position)
+    }
+}
+
+/// Copies a state with its position.
+fn copy(from: &StateStore, to: &StateStore) -> Result<(), StorageError> {
+    agora_storage::copy_histories(from, to)?;
+    let mut staged = to.stage()?;
+    for record in from.records() {
+        let (key, value) = record?;
+        staged.put(&key, &value)?;
+    }
+    staged.install(&from.position().unwrap_or_default())
+}
+
+/// Opens a copy of the survivor's state, so that replaying its log leaves the original intact.
+pub fn open_copy(kind: MachineKind, survivor: &Directory, to: &Directory) -> Result<Replica, RecoveryError> {
+    if survivor.state().position().is_some() {
+        copy(&survivor.state(), &to.state())?;
+    }
+    Ok(Replica::open(kind, to.state())?)
+}
+
+/// 2025-01-01. Counting from there keeps ids within a spreadsheet's 15 digits for 31 years.
+const ID_EPOCH: Duration = Duration::from_secs(1_735_689_600);
+/// Leaves ids exact in JSON readers that use doubles, whatever the clock says.
+const CLOCK_MAX: u64 = 1 << 52;
+/// Above the state machine's own minimum step, which would be the same for each recovery of the same data.
+const STEP_MIN: u64 = 2_000_000_000;
+
+/// The command that keeps a recovered or restored group from reusing ids that the lost part of its history gave out.
+///
+/// The same data may be recovered twice, and the first group is then unknown to the second. Only the wall clock tells them apart,
+/// so new ids start at its microseconds: no group gives out a million ids a second.
+fn id_floor_command(system: Option<Summary>) -> Bytes {
+    let clock = (UNIX_EPOCH + ID_EPOCH).elapsed().unwrap_or_else(|behind| behind.duration()).as_micros();
+    let previous = system.map_or(0, |system| system.cluster.id_floor);
+    raise_id_floor(next_id_floor(previous, (clock % u128::from(CLOCK_MAX)) as u64))
+}
+
+fn next_id_floor(previous: u64, clock: u64) -> u64 {
+    let least = previous.saturating_add(STEP_MIN);
+    if clock >= least { clock } else { least.saturating_add(clock % STEP_MIN) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recoveries_a_second_apart_get_floors_a_million_apart_even_if_the_clock_is_behind() {
+        let now = 60_000_000_000_123;
+        assert_eq!(next_id_floor(0, now), now);
+        for previous in [0, now - 5, 2 * now] {
+            assert!(next_id_floor(previous, now) >= previous + STEP_MIN);
+            assert_eq!(next_id_floor(previous, now + 1_000_000) - next_id_floor(previous, now), 1_000_000);
+        }
+    }
+}

@@ -1,0 +1,647 @@
+//! An in-memory state machine with a write-behind state store.
+//!
+//! A background thread saves the changes of many commands at once, so a hot record is written only once. The
+//! store lags by a bounded number of commands, and always holds the state between two batches. The protocol
+//! must retain log entries until [`Replica::sync`] reports them durable.
+
+mod compactor;
+pub mod disk;
+mod error;
+pub mod history;
+mod outbox;
+mod store;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use agora_machine::{HistoryRows, Malformed, Record, Timestamp};
+use agora_storage::StateStore;
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::mpsc as queue;
+
+use self::compactor::{Compactor, Upkeep};
+use self::disk::StateDisk;
+pub use self::error::ReplicaError;
+use self::history::{Alarm, catch_history_failure};
+pub use self::store::LoadedState;
+use self::store::Store;
+use crate::handle::Command;
+use crate::handle::{Failure, GroupHandle, Query};
+use crate::log_clock::LogClock;
+use crate::machine::{AnyMachine, FrozenState, MachineKind};
+use crate::status::Publisher;
+
+/// Queries per acquisition of the read lock. A chunk overlaps its cache misses, and bounds how long a writer
+/// waits.
+pub const QUERY_CHUNK: usize = 16;
+/// How long changes accumulate before they are saved.
+const SAVE_DELAY: Duration = Duration::from_millis(200);
+/// Backpressure: beyond this many unsaved commands, `apply` saves synchronously.
+const LAG_COMMANDS_MAX: usize = 16_384;
+/// A migration that failed, as for lack of space, is retried after this many saves.
+const MIGRATION_BACKOFF_SAVES: u32 = 300;
+/// How long a checksum waits for the requested position.
+const AWAIT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Decodes the slot or log index of a position.
+pub type IndexOf = fn(Option<&[u8]>) -> u64;
+pub type Response = Result<Bytes, Malformed>;
+/// A position, and the immutable state at it.
+type Snapshot = (Option<Vec<u8>>, Arc<dyn FrozenState>);
+
+/// A replica of a state machine. Clones share it. All methods may block.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    core: Arc<Core>,
+    saver: Arc<Saver>,
+    _compactor: Arc<Compactor>,
+}
+
+#[derive(Debug)]
+struct Core {
+    kind: MachineKind,
+    state: RwLock<State>,
+    /// Held throughout a save, which keeps saves in order.
+    store: Mutex<Store>,
+    disk: Arc<dyn StateDisk>,
+    alarm: Alarm,
+    migration_attempts: AtomicU32,
+    awaited: Mutex<Option<Awaited>>,
+    clock: LogClock,
+}
+
+/// A request for a snapshot at a future index.
+#[derive(Debug)]
+struct Awaited {
+    index: u64,
+    index_of: IndexOf,
+    copy: SyncSender<Snapshot>,
+}
+
+struct State {
+    machine: Box<dyn AnyMachine>,
+    position: Option<Vec<u8>>,
+    unsaved_commands: usize,
+    unsaved: bool,
+    /// Poison flag, set while a batch is applied. If it outlasts the write lock, the state machine panicked
+    /// mid-batch.
+    poisoned: bool,
+}
+
+impl State {
+    fn new(machine: Box<dyn AnyMachine>, position: Option<Vec<u8>>) -> Self {
+        State { machine, position, unsaved_commands: 0, unsaved: false, poisoned: false }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        (self.position.clone(), self.machine.frozen())
+    }
+
+    fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Response> {
+        let queries: Vec<&[u8]> = queries.iter().map(|query| &query.query[..]).collect();
+        self.machine.query_all(local_now, &queries)
+    }
+}
+
+/// Sends each response to the next query's client.
+pub fn respond(responses: Vec<Response>, queries: &mut impl Iterator<Item = Query>) {
+    for (response, query) in responses.into_iter().zip(queries) {
+        // The client may have given up.
+        let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
+    }
+}
+
+impl fmt::Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("State").field("position", &self.position).finish_non_exhaustive()
+    }
+}
+
+/// The exclusive lock on a replica's state, for applying one batch.
+pub struct Applying<'a> {
+    replica: &'a Replica,
+    state: RwLockWriteGuard<'a, State>,
+}
+
+impl Applying<'_> {
+    /// See [`Replica::apply`].
+    pub fn apply(self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
+        let Applying { replica: Replica { core, saver, .. }, mut state } = self;
+        if state.poisoned {
+            return Err(ReplicaError::Torn);
+        }
+        state.poisoned = true;
+        let responses = catch_history_failure(|| state.machine.apply_all(batch))?;
+        state.poisoned = false;
+        core.clock.observe(state.machine.system());
+        state.position = Some(position);
+        state.unsaved = true;
+        state.unsaved_commands += batch.len();
+        let lag = state.unsaved_commands;
+        let is_reached =
+            |awaited: &mut Awaited| (awaited.index_of)(state.position.as_deref()) >= awaited.index;
+        if let Some(awaited) = core.awaited.lock().take_if(is_reached) {
+            // The waiter may just have timed out.
+            let _ = awaited.copy.try_send(state.snapshot());
+        }
+        drop(state);
+        let saver_awake = saver.wake();
+        if lag > LAG_COMMANDS_MAX || !saver_awake {
+            core.save(Flush::IfFull)?;
+        }
+        Ok(responses)
+    }
+}
+
+/// When a save also flushes the history tables' write buffers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Flush {
+    IfFull,
+    Always,
+}
+
+/// The write-behind thread. It exits and releases the store with the last clone of the replica.
+#[derive(Debug)]
+struct Saver {
+    wake: Option<SyncSender<()>>,
+    stop: Option<SyncSender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Saver {
+    fn spawn(core: Arc<Core>) -> Saver {
+        let (wake, woken) = mpsc::sync_channel(1);
+        let (stop, stopped) = mpsc::sync_channel(1);
+        let run = move || save_when_woken(&core, &woken, &stopped);
+        if crate::runtime::is_simulated() {
+            return Saver { wake: None, stop: None, thread: None };
+        }
+        // Without the thread, `apply` saves synchronously.
+        let thread = std::thread::Builder::new().name("state-saver".into()).spawn(run).ok();
+        Saver { wake: Some(wake), stop: Some(stop), thread }
+    }
+
+    /// Returns whether the thread is running.
+    fn wake(&self) -> bool {
+        // A full channel means that it has been woken already.
+        self.wake.as_ref().is_some_and(|wake| wake.try_send(()) != Err(TrySendError::Disconnected(())))
+    }
+}
+
+impl Drop for Saver {
+    fn drop(&mut self) {
+        (self.wake, self.stop) = (None, None);
+        if let Some(thread) = self.thread.take() {
+            // The panic hook has reported any panic.
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Replica {
+    /// Loads a replica from its store.
+    ///
+    /// # Errors
+    /// The store fails, or the state machine can't decode its records.
+    pub fn open(kind: MachineKind, store: StateStore) -> Result<Self, ReplicaError> {
+        Self::over(kind, Arc::new(store))
+    }
+
+    /// As [`Replica::open`], over a real or simulated disk.
+    #[doc(hidden)]
+    pub fn over(kind: MachineKind, disk: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
+        let alarm = Alarm::default();
+        let (store, machine) = Store::open(kind, Arc::clone(&disk), &alarm)?;
+        let clock = LogClock::default();
+        clock.observe(machine.system());
+        let core = Arc::new(Core {
+            kind,
+            state: RwLock::new(State::new(machine, disk.position())),
+            store: Mutex::new(store),
+            disk: Arc::clone(&disk),
+            alarm,
+            migration_attempts: AtomicU32::new(0),
+            awaited: Mutex::default(),
+            clock,
+        });
+        let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
+        let compactor = Arc::new(Compactor::spawn(disk, core.clone()));
+        Ok(Replica { core, saver, _compactor: compactor })
+    }
+
+    /// Replaces the state in a store that no replica has open.
+    pub(crate) fn seed(
+        kind: MachineKind,
+        store: &StateStore,
+        state: &dyn FrozenState,
+        position: &[u8],
+    ) -> Result<(), ReplicaError> {
+        let history = store.create_history(&Alarm::default());
+        let mut state = catch_history_failure(|| {
+            LoadedState::build(kind, history, state.records().map(Ok::<_, String>))
+        })??;
+        store::install(store, &mut state, Default::default(), position).map(drop)
+    }
+
+    /// The state of a replica whose store is about to be replaced.
+    pub(crate) fn into_state(self) -> Arc<dyn FrozenState> {
+        self.core.store.lock().history.keep(false);
+        self.snapshot().1
+    }
+
+    /// Raised when a read of the history store fails.
+    #[doc(hidden)]
+    pub fn alarm(&self) -> Alarm {
+        self.core.alarm.clone()
+    }
+
+    #[doc(hidden)]
+    pub fn kind(&self) -> MachineKind {
+        self.core.kind
+    }
+
+    #[doc(hidden)]
+    pub fn clock(&self) -> &LogClock {
+        &self.core.clock
+    }
+
+    /// The handle of this replica's group, and the queues from which the protocol takes its calls.
+    #[doc(hidden)]
+    pub fn handle(
+        &self,
+        calls_max: usize,
+        publisher: &Publisher,
+        index_of: IndexOf,
+    ) -> (GroupHandle, queue::Receiver<Command>, queue::Receiver<Query>) {
+        let (command_queue, commands) = queue::channel(calls_max.max(1));
+        let (query_queue, queries) = queue::channel(calls_max.max(1));
+        let (published, summed, replica) = (publisher.status(), self.clone(), self.clone());
+        let status = Arc::new(move || published.borrow().clone());
+        let checksum = Arc::new(move |index| summed.checksum_at(index, index_of));
+        let snapshot = Arc::new(move || {
+            let (position, state) = replica.snapshot();
+            (index_of(position.as_deref()), state)
+        });
+        let handle = GroupHandle::over(self.kind().check, command_queue, query_queue, status, checksum);
+        (handle.with_state(self.clock().clone(), snapshot, publisher.diagnostics()), commands, queries)
+    }
+
+    /// The position of the last applied batch, or of the installed state.
+    pub fn position(&self) -> Option<Vec<u8>> {
+        self.core.read().position.clone()
+    }
+
+    /// Applies commands in order, and advances to `position`. Must not be called concurrently. A panic in the
+    /// state machine propagates, and poisons the replica.
+    ///
+    /// # Errors
+    /// The state store has failed, or the replica is poisoned.
+    pub fn apply(&self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
+        self.lock().apply(batch, position)
+    }
+
+    #[doc(hidden)]
+    pub fn lock(&self) -> Applying<'_> {
+        Applying { replica: self, state: self.core.state.write() }
+    }
+
+    /// The lock, if applying these commands would wait for neither the disk nor readers.
+    #[doc(hidden)]
+    pub fn lock_inline<'a>(&self, mut commands: impl Iterator<Item = &'a Bytes>) -> Option<Applying<'_>> {
+        let state = self.core.state.try_write().filter(|_| self.saver.thread.is_some())?;
+        let is_ready = !state.poisoned
+            && state.unsaved_commands < LAG_COMMANDS_MAX / 2
+            && !commands.any(|command| state.machine.command_reads_history(command));
+        is_ready.then_some(Applying { replica: self, state })
+    }
+
+    /// Runs a chunk of queries, or returns `None` if that could block.
+    #[doc(hidden)]
+    pub fn try_query(&self, local_now: Timestamp, queries: &[Query]) -> Option<Vec<Response>> {
+        let state = self.core.state.try_read().filter(|state| !state.poisoned)?;
+        let may_block = queries.iter().any(|query| state.machine.query_reads_history(&query.query));
+        (!may_block).then(|| state.query_all(local_now, queries))
+    }
+
+    /// Answers queries until `has_time` is false or it would block. Returns the rest.
+    #[doc(hidden)]
+    pub fn answer_now(
+        &self,
+        local_now: Timestamp,
+        queries: Vec<Query>,
+        mut has_time: impl FnMut() -> bool,
+    ) -> Vec<Query> {
+        let mut queries = queries.into_iter();
+        while let Some(chunk) = queries.as_slice().chunks(QUERY_CHUNK).next()
+            && has_time()
+            && let Some(responses) = self.try_query(local_now, chunk)
+        {
+            respond(responses, &mut queries);
+        }
+        queries.collect()
+    }
+
+    /// Answers all queries. Blocks.
+    #[doc(hidden)]
+    pub fn answer(&self, local_now: Timestamp, queries: Vec<Query>) {
+        // Respond only at the end, or each response would cost a wakeup and a socket write.
+        let responses =
+            queries.chunks(QUERY_CHUNK).flat_map(|chunk| self.core.read().query_all(local_now, chunk));
+        respond(responses.collect(), &mut queries.into_iter());
+    }
+
+    /// Runs a query on the local state, at this node's time `local_now`.
+    ///
+    /// # Errors
+    /// The query is malformed.
+    pub fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
+        self.core.read().machine.query(local_now, query)
+    }
+
+    /// The maintenance command that is due, if any.
+    pub fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
+        self.core.read().machine.maintenance(local_now)
+    }
+
+    /// Makes all commands applied so far durable, and returns the durable position.
+    ///
+    /// # Errors
+    /// The state store has failed.
+    pub fn sync(&self) -> Result<Option<Vec<u8>>, ReplicaError> {
+        self.core.save(Flush::IfFull)?;
+        let position = self.core.disk.position();
+        self.core.disk.sync()?;
+        Ok(position)
+    }
+
+    /// A consistent copy of the state with its position, taken in constant time.
+    pub fn snapshot(&self) -> Snapshot {
+        self.core.read().snapshot()
+    }
+
+    /// Replaces the state atomically and durably, in memory and in the store.
+    ///
+    /// # Errors
+    /// The state machine can't decode the records, or the store fails. The old state is kept.
+    pub fn install(
+        &self,
+        records: impl Iterator<Item = Record>,
+        position: Vec<u8>,
+    ) -> Result<(), ReplicaError> {
+        self.try_install(records.map(Ok::<_, String>), position)
+    }
+
+    /// As [`Replica::install`], from a fallible source of records.
+    ///
+    /// # Errors
+    /// As [`Replica::install`], or the source fails. The old state is kept.
+    pub fn try_install<E: ToString>(
+        &self,
+        records: impl Iterator<Item = Result<Record, E>>,
+        position: Vec<u8>,
+    ) -> Result<(), ReplicaError> {
+        self.install_loaded(self.load(records)?, position)
+    }
+
+    /// Builds a state beside this one, for [`Replica::install_loaded`].
+    #[doc(hidden)]
+    pub fn load<E: ToString>(
+        &self,
+        records: impl Iterator<Item = Result<Record, E>>,
+    ) -> Result<LoadedState, ReplicaError> {
+        LoadedState::build(self.core.kind, self.core.disk.create_history(&self.core.alarm), records)
+    }
+
+    /// As [`Replica::install`], with a state that was loaded already, and has not changed since.
+    #[doc(hidden)]
+    pub fn install_loaded(&self, mut state: LoadedState, position: Vec<u8>) -> Result<(), ReplicaError> {
+        let mut store = self.core.store.lock();
+        store.install(&mut state, &position)?;
+        store.failed = None;
+        self.core.clock.observe(state.machine.system());
+        // The old state may be large, so free it after releasing the lock.
+        let _old =
+            std::mem::replace(&mut *self.core.state.write(), State::new(state.machine, Some(position)));
+        Ok(())
+    }
+
+    /// The position, and a checksum of the whole state at it: equal on all nodes at equal positions.
+    pub fn checksum(&self) -> (Option<Vec<u8>>, u32) {
+        let (position, state) = self.snapshot();
+        (position, state.checksum())
+    }
+
+    /// Waits up to [`AWAIT_TIMEOUT`] for `index`, and returns it with its checksum. Falls back to the current
+    /// index if that is later or the wait times out. Must not be called concurrently.
+    fn checksum_at(&self, index: u64, index_of: IndexOf) -> (u64, u32) {
+        let (copy, copied) = mpsc::sync_channel(1);
+        let state = self.core.read();
+        let is_ahead = index > index_of(state.position.as_deref());
+        *self.core.awaited.lock() = Some(Awaited { index, index_of, copy }).filter(|_| is_ahead);
+        let at_once = (!is_ahead).then(|| state.snapshot());
+        drop(state);
+        let awaited = at_once.or_else(|| copied.recv_timeout(AWAIT_TIMEOUT).ok());
+        *self.core.awaited.lock() = None;
+        let (position, state) = awaited.unwrap_or_else(|| self.snapshot());
+        (index_of(position.as_deref()), state.checksum())
+    }
+
+    /// The index that a checksum waits for. Callers of `apply` must end a batch there.
+    #[doc(hidden)]
+    pub fn awaited(&self) -> Option<u64> {
+        self.core.awaited.lock().as_ref().map(|awaited| awaited.index)
+    }
+}
+
+impl Core {
+    /// Locks the state for reading.
+    ///
+    /// # Panics
+    /// If the replica is poisoned: a partial state must never be read, saved or sent.
+    fn read(&self) -> RwLockReadGuard<'_, State> {
+        let state = self.state.read();
+        assert!(!state.poisoned, "the state machine panicked while applying commands");
+        state
+    }
+
+    /// Commits the unsaved changes to the store.
+    fn save(&self, flush: Flush) -> Result<(), ReplicaError> {
+        let mut store = self.store.lock();
+        if let Some(failed) = &store.failed {
+            return Err(ReplicaError::Storage(Arc::clone(failed)));
+        }
+        let mut state = self.state.write();
+        if state.poisoned {
+            return Err(ReplicaError::Torn);
+        }
+        let Some(position) = state.position.clone().filter(|_| state.unsaved || flush == Flush::Always)
+        else {
+            return Ok(());
+        };
+        let changes = state.machine.take_changes();
+        (state.unsaved, state.unsaved_commands) = (false, 0);
+        let can_migrate = store.can_migrate(&mut *state.machine);
+        let tables = state.machine.history_rows();
+        let is_full =
+            tables.iter().map(|rows| rows.buffered_bytes()).sum::<usize>() >= store.history.buffer_bytes();
+        let flushed: Option<Vec<_>> = (is_full || flush == Flush::Always)
+            .then(|| tables.into_iter().map(|rows| rows.clone()).collect());
+        drop(state);
+        let saved = store.commit(&changes, &position);
+        let saved = saved.and_then(|()| flushed.as_ref().map_or(Ok(()), |tables| store.flush(tables)));
+        if let Err(ReplicaError::Storage(error)) = &saved {
+            store.failed = Some(Arc::clone(error));
+        }
+        saved?;
+        if flushed.is_some() {
+            // `flushed` shares the old buffers, so they are freed after the lock is released.
+            self.state.write().machine.history_rows().into_iter().for_each(HistoryRows::rebase);
+        }
+        drop(store);
+        if can_migrate {
+            self.migrate();
+        }
+        Ok(())
+    }
+
+    /// Drops the history tables from the state store. If that fails, the store stays usable as it is.
+    fn migrate(&self) {
+        if self.migration_attempts.fetch_add(1, Ordering::Relaxed).is_multiple_of(MIGRATION_BACKOFF_SAVES) {
+            match self.rewrite() {
+                Ok(()) => tracing::info!("moved history out of the state store"),
+                Err(error) => tracing::warn!(%error, "can't move history out of the state store yet"),
+            }
+        }
+    }
+}
+
+impl Upkeep for Core {
+    /// Saves block meanwhile, so `apply` may too.
+    fn rewrite(&self) -> Result<(), ReplicaError> {
+        let mut store = self.store.lock();
+        self.disk.make_sure_of_room_for_copy()?;
+        let state = self.state.read();
+        if state.poisoned {
+            return Err(ReplicaError::Torn);
+        }
+        let (position, mut machine) = (state.position.clone(), state.machine.cloned());
+        drop(state);
+        // The original's unsaved changes stay marked, since saving them again is idempotent.
+        machine.take_changes();
+        let mut copy = LoadedState { machine, history: Arc::clone(&store.history) };
+        position.map_or(Ok(()), |position| store.install(&mut copy, &position))
+    }
+
+    fn reclaim_history(&self) -> Result<(), ReplicaError> {
+        let history = Arc::clone(&self.store.lock().history);
+        match history.reclaim() {
+            // The state's views still hold the replaced files.
+            Ok(true) => self.save(Flush::Always),
+            Ok(false) => Ok(()),
+            Err(error) if error.is_full_disk() => Err(error.into()),
+            Err(error) => Err(ReplicaError::Storage(self.alarm.raise(error).0)),
+        }
+    }
+}
+
+/// Runs until the replica is dropped or a save fails.
+fn save_when_woken(core: &Core, woken: &Receiver<()>, stopped: &Receiver<()>) {
+    while woken.recv().is_ok() {
+        if stopped.recv_timeout(SAVE_DELAY) == Err(RecvTimeoutError::Disconnected) {
+            return;
+        }
+        // This save covers the pending wakeup.
+        let _ = woken.try_recv();
+        if let Err(error) = core.save(Flush::IfFull) {
+            // The next `apply` or `sync` returns the error.
+            tracing::error!(%error, "can't save the state");
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_storage::{Directory, Identity};
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::support::{Counters, add, number};
+
+    fn counters(root: &std::path::Path) -> Replica {
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root, &identity).unwrap().state();
+        Replica::open(MachineKind::of::<Counters>(), store).unwrap()
+    }
+
+    #[test]
+    fn a_checksum_waits_for_the_requested_index_unless_it_has_passed() {
+        let root = tempfile::tempdir().unwrap();
+        let replica = counters(root.path());
+        let index_of: IndexOf = |position| position.map_or(0, |position| position[0].into());
+        let sum_after = |index| {
+            replica.apply(&[(Timestamp(1), add("c", 1))], vec![index]).unwrap();
+            replica.checksum().1
+        };
+        std::thread::scope(|scope| {
+            let asked = scope.spawn(|| replica.checksum_at(2, index_of));
+            while replica.awaited().is_none() && !asked.is_finished() {
+                std::thread::yield_now();
+            }
+            let [_, second, third] = [1, 2, 3].map(sum_after);
+            assert_ne!(second, third);
+            assert_eq!((asked.join().unwrap(), replica.awaited()), ((2, second), None));
+            assert_eq!(replica.checksum_at(2, index_of), (3, third));
+        });
+    }
+
+    #[test]
+    fn what_may_read_history_never_runs_inline() {
+        use agora_proto::product::{Command, GetTotals, ListSold, Query as Question, Sweep, command, query};
+        use prost::Message;
+
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let store = Directory::open(root.path(), &identity).unwrap().state();
+        let replica = Replica::open(MachineKind::of::<agora_product::ProductDb>(), store).unwrap();
+        let sweep =
+            Command { idempotency: None, body: Some(command::Body::Sweep(Sweep {})) }.encode_to_vec().into();
+        let is_applied = |batch: &[Bytes]| replica.lock_inline(batch.iter()).is_some();
+        assert!(is_applied(&[Bytes::new()]) && !is_applied(&[Bytes::new(), sweep]));
+        let is_answered = |body| {
+            let query = Query {
+                query: Question { body: Some(body) }.encode_to_vec().into(),
+                answer: oneshot::channel().0,
+            };
+            replica.try_query(Timestamp(1), &[query]).is_some()
+        };
+        assert!(is_answered(query::Body::GetTotals(GetTotals {})));
+        assert!(!is_answered(query::Body::ListSold(ListSold { limit: 1 })));
+    }
+
+    #[test]
+    fn responses_match_their_queries_when_the_time_budget_runs_out() {
+        let root = tempfile::tempdir().unwrap();
+        let replica = counters(root.path());
+        let all = 0..4 * QUERY_CHUNK as u64 + 3;
+        let commands: Vec<_> = all.clone().map(|n| (Timestamp(1), add(&format!("c{n}"), n))).collect();
+        replica.apply(&commands, vec![1]).unwrap();
+        let ask = |n| {
+            let (answer, answered) = oneshot::channel();
+            (Query { query: format!("c{n}").into(), answer }, answered)
+        };
+        let (queries, answered): (Vec<_>, Vec<_>) = all.clone().map(ask).unzip();
+        let mut turns = 0..2;
+        let left = replica.answer_now(Timestamp(1), queries, || turns.next().is_some());
+        assert_eq!(left.len(), 2 * QUERY_CHUNK + 3);
+        replica.answer(Timestamp(1), left);
+        assert!(
+            answered.into_iter().map(|mut answered| number(&answered.try_recv().unwrap().unwrap())).eq(all)
+        );
+    }
+}

@@ -1,0 +1,112 @@
+//! Keeps a member's report in the log current. From these the group derives its cluster version, its
+//! deduplication budget and the date. A group in which nothing changes writes no reports.
+
+use std::time::Duration;
+
+use agora_machine::{ClusterState, report_command};
+use agora_proto::system::Report;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::handle::GroupHandle;
+use crate::log_clock::LogClock;
+use crate::runtime;
+
+/// How often the recorded report is checked for staleness.
+const PERIOD: Duration = Duration::from_millis(500);
+/// The polling period while waiting for readiness, or for a report to be applied.
+const POLL: Duration = Duration::from_millis(20);
+/// A report that is applied here within this time synchronizes the log clock.
+const FRESH: Duration = Duration::from_secs(1);
+/// A clock offset that has moved less is not reported again.
+const OFFSET_STEP_MS: u64 = 500;
+
+/// The fixed fields of a member's report.
+#[derive(Clone, Copy, Debug)]
+pub struct Reporter {
+    /// Its member id.
+    pub member: u64,
+    /// The highest cluster version that it accepts.
+    pub max_version: u32,
+    /// The deduplication budget in its cluster file.
+    pub dedup_budget_bytes: u64,
+}
+
+impl Reporter {
+    /// Runs until the member stops.
+    pub async fn run(self, group: GroupHandle) {
+        self.run_with_disk_budget(group, watch::channel(self.dedup_budget_bytes).1).await;
+    }
+
+    /// The same, with the budget to report once history is on disk. 0 means that the disk is nearly full.
+    pub async fn run_with_disk_budget(self, group: GroupHandle, disk_budget: watch::Receiver<u64>) {
+        let (clock, mut version) = (group.clock(), 0);
+        while let Some(system) = clock.system().filter(|_| !group.is_stopped()) {
+            if std::mem::replace(&mut version, system.cluster.version) != version {
+                tracing::info!(version, "cluster version in force");
+            }
+            let (began, was_synchronized) = (Instant::now(), clock.is_synchronized());
+            let is_on_disk = system.cluster.has_history_store();
+            let dedup_budget_bytes = if is_on_disk { *disk_budget.borrow() } else { self.dedup_budget_bytes };
+            let Some(report) =
+                (Reporter { dedup_budget_bytes, ..self }).report(&group, &system.cluster, &clock)
+            else {
+                sleep(POLL).await;
+                continue;
+            };
+            let is_due = !was_synchronized || !is_on_record(&report, &system.cluster);
+            if is_due && timeout(FRESH, replicate(&group, report)).await == Ok(true) {
+                clock.synchronize();
+            }
+            // The first measurement of the offset must not wait: dates may be wrong until it is reported.
+            if was_synchronized == clock.is_synchronized() {
+                sleep(PERIOD.saturating_sub(began.elapsed())).await;
+            }
+        }
+    }
+
+    /// `None` while this node is not a ready member.
+    fn report(self, group: &GroupHandle, cluster: &ClusterState, clock: &LogClock) -> Option<Report> {
+        let Reporter { member, max_version, dedup_budget_bytes } = self;
+        let list = Some(group.members()).filter(|list| list.since > 0)?;
+        let members: Vec<u64> = list.members.iter().map(|member| member.seat as u64).collect();
+        let members_since = list.since;
+        let reported = cluster.report_of(member).map_or(cluster.clock_offset_ms, |own| own.clock_offset_ms);
+        let wall_ms = runtime::wall_clock_ms();
+        let measured = wall_ms.wrapping_sub(clock.time_base().log_time_ms(wall_ms)).cast_signed();
+        let clock_offset_ms = if measured.abs_diff(reported) > OFFSET_STEP_MS { measured } else { reported };
+        (group.published_status().not_ready_because.is_none() && members.contains(&member)).then(|| Report {
+            member,
+            nonce: rand::random(),
+            max_version,
+            clock_offset_ms,
+            dedup_budget_bytes,
+            members,
+            members_since,
+        })
+    }
+}
+
+fn is_on_record(report: &Report, cluster: &ClusterState) -> bool {
+    let own = cluster.report_of(report.member);
+    report.members_since <= cluster.members_since
+        && own.map(|own| (own.max_version, own.clock_offset_ms, own.dedup_budget_bytes))
+            == Some((report.max_version, report.clock_offset_ms, report.dedup_budget_bytes))
+}
+
+/// Whether the report was applied on this node. A follower may get the response before that.
+async fn replicate(group: &GroupHandle, report: Report) -> bool {
+    let (member, nonce) = (report.member, report.nonce);
+    if let Err(failure) = group.execute_unchecked(report_command(report)).await {
+        tracing::debug!(%failure, "the member's report will be retried");
+        return false;
+    }
+    while group
+        .system()
+        .and_then(|system| system.cluster.report_of(member))
+        .is_none_or(|own| own.nonce != nonce)
+    {
+        sleep(POLL).await;
+    }
+    true
+}

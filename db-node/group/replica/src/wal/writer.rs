@@ -1,0 +1,92 @@
+//! The thread that writes the WAL: all queued writes share one fsync.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use agora_storage::{LogBatch, StorageError};
+
+use super::batch::{Batch, Outcome, Queue, Write};
+use super::disk::LogDisk;
+use super::health::DiskHealth;
+
+/// After this long without a write, the log records that its end is durable. Doing so after each fsync would slow every write.
+const IDLE: Duration = Duration::from_millis(100);
+
+/// Callers bound their writes in flight. Dropping it blocks until the queue is written.
+pub struct Writer {
+    queue: Option<Queue>,
+    thread: Option<JoinHandle<()>>,
+    health: DiskHealth,
+}
+
+impl std::fmt::Debug for Writer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Writer")
+    }
+}
+
+impl Writer {
+    pub fn spawn(log: Arc<dyn LogDisk>) -> std::io::Result<Writer> {
+        let health = DiskHealth::default();
+        if let Some(queue) = log.simulated_writer(&health) {
+            return Ok(Writer { queue: Some(queue), thread: None, health });
+        }
+        let ((writes, queued), observed) = (channel(), health.clone());
+        let thread = std::thread::Builder::new()
+            .name("log-writer".into())
+            .spawn(move || run(&*log, &observed, &queued))?;
+        let queue = move |write: Box<dyn Write>| {
+            if let Err(unsent) = writes.send(write) {
+                unsent.0.complete(Err(panicked().into()));
+            }
+        };
+        Ok(Writer { queue: Some(Box::new(queue)), thread: Some(thread), health })
+    }
+
+    pub fn submit(&self, write: impl Write + 'static) {
+        if let Some(queue) = &self.queue {
+            queue(Box::new(write));
+        }
+    }
+
+    pub fn health(&self) -> &DiskHealth {
+        &self.health
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.queue = None;
+        if let Some(thread) = self.thread.take() {
+            // The panic hook has reported any panic.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn run(log: &dyn LogDisk, health: &DiskHealth, queued: &Receiver<Box<dyn Write>>) {
+    let when_idle = |_| {
+        log.vouch();
+        queued.recv()
+    };
+    while let Ok(first) = queued.recv_timeout(IDLE).or_else(when_idle) {
+        let (batch, writes) = Batch::gather(first, || queued.try_recv().ok());
+        let outcome = health.begin_write().and_then(|()| write_and_sync(log, batch));
+        health.end_write(&outcome);
+        writes.into_iter().for_each(|write| write.complete(outcome.clone()));
+    }
+}
+
+/// A panic becomes an error, or the callers would wait forever.
+fn write_and_sync(log: &dyn LogDisk, batch: LogBatch) -> Outcome {
+    let written = catch_unwind(AssertUnwindSafe(|| log.write(batch).and_then(|()| log.sync())));
+    Ok(written.unwrap_or_else(|_| Err(panicked()))?)
+}
+
+fn panicked() -> StorageError {
+    let source = std::io::Error::other("the log writer panicked");
+    StorageError::Io { directory: "of this node".into(), action: "write the log", source }
+}

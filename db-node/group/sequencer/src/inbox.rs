@@ -1,0 +1,54 @@
+//! Decodes what peers send, and hands it to the driver, the snapshot donor or the resizer.
+
+use std::sync::Arc;
+
+use agora_group_replica::peer::{Handler, NodeId};
+use agora_proto::broadcast as pb;
+use agora_proto::broadcast::call::Body;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message;
+use tokio::sync::mpsc;
+
+use crate::donor::Donor;
+use crate::event::{Event, member_id};
+use crate::resizer::Resizer;
+use crate::wire;
+
+pub(crate) struct Inbox {
+    pub(crate) events: mpsc::Sender<Event>,
+    pub(crate) donor: Arc<Donor>,
+    pub(crate) resizer: Arc<Resizer>,
+}
+
+impl Handler for Inbox {
+    fn message(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let frame = pb::Frame::decode(payload).map_err(|error| error.to_string())?;
+            let message = wire::decode(frame).map_err(|malformed| malformed.to_string())?;
+            self.events
+                .send(Event::Received { from: member_id(from), message })
+                .await
+                .map_err(|_| "this node is stopping".into())
+        })
+    }
+
+    fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            let call = pb::Call::decode(payload.clone()).map_err(|error| error.to_string())?;
+            let Some(body) = call.body else {
+                let forwarded = pb::ForwardedChange::decode(payload).map_err(|error| error.to_string())?;
+                return self
+                    .resizer
+                    .handle_forwarded(forwarded.change.ok_or("a request without a body")?)
+                    .await;
+            };
+            match body {
+                Body::Retransmission(frame) => self.message(from, frame).await.map(|()| Bytes::new()),
+                Body::FetchChunk(fetch) => Ok(agora_group_replica::snapshot::encode_reply(
+                    &self.donor.chunk(member_id(from), fetch).await?,
+                )),
+            }
+        })
+    }
+}

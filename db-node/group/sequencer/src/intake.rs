@@ -1,0 +1,150 @@
+//! The driver's command and query queues, drained in bounded batches.
+
+use agora_group_replica::handle::{Command, Query};
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use crate::pending::Responders;
+
+/// Bounds of one request. A single command may exceed the byte limit.
+const COMMANDS: usize = 1024;
+const COMMAND_BYTES: usize = 512 << 10;
+/// Queries that share one read.
+const QUERIES: usize = 4096;
+
+pub(crate) struct Commands {
+    queue: mpsc::Receiver<Command>,
+    /// Received from the queue, but not yet taken.
+    next: Option<Command>,
+}
+
+impl Commands {
+    pub(crate) fn new(queue: mpsc::Receiver<Command>) -> Self {
+        Commands { queue, next: None }
+    }
+
+    /// Waits for a command, forever if the queue is closed. Cancel safe.
+    pub(crate) async fn wait(&mut self) {
+        if self.next.is_none() {
+            self.next = self.queue.recv().await;
+        }
+        if self.next.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Takes the next batch and its responders, skipping commands whose clients gave up.
+    pub(crate) fn take(&mut self) -> (Vec<Bytes>, Responders) {
+        let (mut commands, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while commands.len() < COMMANDS
+            && let Some(Command { command, answer }) = self.next.take().or_else(|| self.queue.try_recv().ok())
+        {
+            if answer.is_closed() {
+                continue;
+            }
+            if bytes + command.len() > COMMAND_BYTES && bytes > 0 {
+                self.next = Some(Command { command, answer });
+                break;
+            }
+            bytes += command.len();
+            commands.push(command);
+            responders.push(answer);
+        }
+        (commands, responders)
+    }
+
+    /// Closes the queue and returns all remaining responders.
+    pub(crate) fn close(&mut self) -> Responders {
+        self.queue.close();
+        let mut left: Responders = self.next.take().map(|command| command.answer).into_iter().collect();
+        while let Ok(command) = self.queue.try_recv() {
+            left.push(command.answer);
+        }
+        left
+    }
+}
+
+pub(crate) struct Queries {
+    queue: mpsc::Receiver<Query>,
+    next: Option<Query>,
+}
+
+impl Queries {
+    pub(crate) fn new(queue: mpsc::Receiver<Query>) -> Self {
+        Queries { queue, next: None }
+    }
+
+    /// As [`Commands::wait`].
+    pub(crate) async fn wait(&mut self) {
+        if self.next.is_none() {
+            self.next = self.queue.recv().await;
+        }
+        if self.next.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// As [`Commands::take`].
+    pub(crate) fn take(&mut self) -> Vec<Query> {
+        let mut queries = Vec::new();
+        while queries.len() < QUERIES
+            && let Some(query) = self.next.take().or_else(|| self.queue.try_recv().ok())
+        {
+            if !query.answer.is_closed() {
+                queries.push(query);
+            }
+        }
+        queries
+    }
+
+    /// As [`Commands::close`].
+    pub(crate) fn close(&mut self) -> Responders {
+        self.queue.close();
+        let mut left: Responders = self.next.take().map(|query| query.answer).into_iter().collect();
+        while let Ok(query) = self.queue.try_recv() {
+            left.push(query.answer);
+        }
+        left
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    type Answered = oneshot::Receiver<Result<Bytes, agora_group_replica::handle::Failure>>;
+
+    fn command(bytes: usize) -> (Command, Answered) {
+        let (answer, answered) = oneshot::channel();
+        (Command { command: vec![7; bytes].into(), answer }, answered)
+    }
+
+    #[tokio::test]
+    async fn batches_are_bounded_and_lose_no_command() {
+        let (sender, queue) = mpsc::channel(10);
+        let mut commands = Commands::new(queue);
+        let mut answered = Vec::new();
+        for bytes in [10, COMMAND_BYTES - 10, 1, COMMAND_BYTES + 1] {
+            let (command, answer) = command(bytes);
+            sender.try_send(command).unwrap();
+            answered.push(answer);
+        }
+        commands.wait().await;
+        commands.wait().await;
+        assert_eq!([commands.take().0.len(), commands.take().0.len(), commands.take().0.len()], [2, 1, 1]);
+        assert!(commands.take().0.is_empty());
+    }
+
+    #[tokio::test]
+    async fn commands_whose_clients_gave_up_are_left_out() {
+        let (sender, queue) = mpsc::channel(10);
+        let mut commands = Commands::new(queue);
+        let ((kept, _answered), (given_up, gone)) = (command(1), command(1));
+        drop(gone);
+        sender.try_send(given_up).unwrap();
+        sender.try_send(kept).unwrap();
+        assert_eq!(commands.take().0.len(), 1);
+    }
+}

@@ -1,0 +1,131 @@
+//! Starts, stops and bootstraps the members of a group, so that the caller names its protocol only once.
+
+use std::sync::Arc;
+
+use agora_group_raft::internal as raft;
+use agora_group_replica::handle::GroupHandle;
+use agora_group_replica::machine::MachineKind;
+use agora_group_replica::membership::{MemberOptions, Peers};
+use agora_group_replica::peer::PeerService;
+use agora_group_replica::recovery::{RecoveryError, Seed};
+use agora_group_sequencer::internal::{self as sequencer, BroadcastSettings};
+use agora_storage::Directory;
+use futures::future::BoxFuture;
+
+/// The protocol that replicates a group. Its futures are boxed, or each crate that awaits one would compile it again.
+#[derive(Clone, Debug)]
+pub enum Replication {
+    /// Rotating-sequencer atomic broadcast.
+    Broadcast(BroadcastSettings),
+    /// Raft.
+    Raft,
+}
+
+/// Why a member can't start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    Broadcast(#[from] sequencer::StartError),
+    #[error(transparent)]
+    Raft(#[from] raft::StartError),
+    #[error(transparent)]
+    Interrupted(#[from] tokio::task::JoinError),
+}
+
+impl Replication {
+    /// Loads a member's data and joins its group. The caller must serve the returned service at the member's address.
+    #[inline(never)]
+    pub fn start(
+        self,
+        kind: MachineKind,
+        options: MemberOptions,
+    ) -> BoxFuture<'static, Result<(GroupHandle, PeerService, Running), StartError>> {
+        Box::pin(async move {
+            Ok(match self {
+                Replication::Broadcast(settings) => {
+                    let start = move || sequencer::start(kind, options, settings);
+                    let (group, service, running) = tokio::task::spawn_blocking(start).await??;
+                    (group, service, Running::Broadcast(running))
+                }
+                Replication::Raft => {
+                    let (group, service, running) = raft::start(kind, options).await?;
+                    (group.with_resize(Arc::new(running.roster())), service, Running::Raft(Box::new(running)))
+                }
+            })
+        })
+    }
+
+    /// Bootstraps a group from `seed`. `directories` are empty, and in member id order. Blocks.
+    #[inline(never)]
+    pub fn bootstrap<'a>(
+        self,
+        seed: &'a Seed,
+        members: &'a Peers,
+        directories: &'a [Directory],
+    ) -> BoxFuture<'a, Result<(), RecoveryError>> {
+        match self {
+            Replication::Broadcast(_) => {
+                Box::pin(async move { sequencer::bootstrap(seed, &ids(members), directories) })
+            }
+            Replication::Raft => Box::pin(raft::bootstrap(seed, members, directories)),
+        }
+    }
+
+    /// The same from a survivor's data. Returns the new group's initial position.
+    #[inline(never)]
+    pub fn recover<'a>(
+        self,
+        kind: MachineKind,
+        survivor: &'a Directory,
+        members: &'a Peers,
+        directories: &'a [Directory],
+    ) -> BoxFuture<'a, Result<u64, RecoveryError>> {
+        match self {
+            Replication::Broadcast(_) => {
+                Box::pin(async move { sequencer::recover(kind, survivor, &ids(members), directories) })
+            }
+            Replication::Raft => Box::pin(raft::recover(kind, survivor, members, directories)),
+        }
+    }
+}
+
+fn ids(members: &Peers) -> Vec<usize> {
+    members.keys().copied().collect()
+}
+
+/// A running member of any group.
+pub enum Running {
+    /// Under atomic broadcast.
+    Broadcast(sequencer::Running),
+    /// Under Raft.
+    Raft(Box<raft::Running>),
+}
+
+impl Running {
+    /// Resolves with the reason when the member fails fatally.
+    pub async fn failed(&self) -> String {
+        match self {
+            Running::Broadcast(running) => running.failed().await,
+            Running::Raft(running) => running.failed().await,
+        }
+    }
+
+    /// Does nothing unless this member is a Raft leader.
+    pub async fn transfer_leadership(&self) {
+        if let Running::Raft(running) = self {
+            running.hand_over().await;
+        }
+    }
+
+    /// Shuts down gracefully, syncing the state.
+    pub async fn stop(self) {
+        match self {
+            Running::Broadcast(running) => running.stop().await,
+            Running::Raft(running) => {
+                if let Err(error) = running.stop().await {
+                    tracing::error!(%error, "the state was not synced; the next start replays the log");
+                }
+            }
+        }
+    }
+}
