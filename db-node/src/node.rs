@@ -7,7 +7,7 @@ use agora_group::GroupHandle;
 use agora_group::internal::{Running, spawn};
 use agora_net::{Acceptor, Credentials, Dialer};
 use agora_process::internal::{ClusterConfig, bind_server};
-use agora_proto::{customer, product};
+use agora_proto::v1::{customer, product};
 use agora_storage::Directory;
 use anyhow::anyhow;
 use futures::future::{BoxFuture, OptionFuture};
@@ -167,11 +167,11 @@ fn barrier_query(kind: Kind) -> Vec<u8> {
     match kind {
         Kind::Customer => {
             let body = customer::query::Body::GetUnfinished(customer::GetUnfinished {});
-            customer::Query { body: Some(body) }.encode_to_vec()
+            customer::Query::from(body).encode_to_vec()
         }
         Kind::Product => {
             let body = product::query::Body::GetTotals(product::GetTotals {});
-            product::Query { body: Some(body) }.encode_to_vec()
+            product::Query::from(body).encode_to_vec()
         }
         Kind::Financial => agora_ledger::call::get_totals().encode_to_vec(),
     }
