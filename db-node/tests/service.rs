@@ -88,6 +88,20 @@ async fn a_bad_call_fails_without_ending_the_stream() {
 }
 
 #[tokio::test]
+async fn an_unknown_call_gets_its_own_response_and_never_reaches_the_group() {
+    let group = Scripted::start(100).await;
+    let mut stream = Stream::open(&group).await;
+    // An empty message in field 999.
+    let unknown = bytes::Bytes::from_static(b"\xba\x3e\x00");
+    for body in [call::Body::Command(unknown.clone()), call::Body::Query(unknown)] {
+        stream.calls.send(Call { id: 1, body: Some(body) }).await.unwrap();
+        let reply = stream.replies.message().await.unwrap().unwrap();
+        assert_eq!(reply.body, Some(reply::Body::Response(agora_proto::internal::unknown_call_response())));
+    }
+    assert!(group.commands.is_empty() && group.queries.is_empty());
+}
+
+#[tokio::test]
 async fn a_stream_at_its_limit_is_overloaded_and_others_are_not() {
     let mut group = Scripted::start(8).await;
     let (mut greedy, mut modest) = (Stream::open(&group).await, Stream::open(&group).await);

@@ -9,7 +9,6 @@ mod diagnostics;
 mod gate;
 mod meter;
 mod pipeline;
-mod replies;
 mod status;
 
 use std::collections::BTreeMap;

@@ -7,12 +7,15 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agora_group::{Answer, Failure};
 use agora_net::Caller;
-use agora_proto::database::{Call, Reply, call};
+use agora_proto::database::{self, Call, Reply, call, failure};
+use agora_proto::internal::{CallMessage, unknown_call_response};
+use agora_proto::ledger;
 use agora_proto::limits::COMMAND_BYTES;
+use agora_proto::v1::{customer, product};
 use agora_telemetry::Span;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
@@ -26,7 +29,6 @@ use super::Shared;
 use super::admission::Permit;
 use super::gate::Pass;
 use super::meter::Measurement;
-use super::replies::reply;
 use crate::access::authorize_command;
 
 /// The most calls read before polling for replies again.
@@ -85,7 +87,8 @@ impl Pipeline {
                     let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
                     let id = call.id;
                     match start_call(&self.shared, self.caller, call, free) {
-                        Ok(call) => self.in_flight.push(call),
+                        Ok(Some(call)) => self.in_flight.push(call),
+                        Ok(None) => self.ready.push_back(reply(id, Ok(unknown_call_response()))),
                         Err(failure) => self.ready.push_back(reply(id, Err(failure))),
                     }
                     continue;
@@ -152,8 +155,13 @@ impl Future for InFlight {
     }
 }
 
-/// Starts a call, unless it is malformed or forbidden, or exceeds a limit.
-fn start_call(shared: &Arc<Shared>, caller: Caller, call: Call, free: usize) -> Result<InFlight, Failure> {
+/// Starts a call, unless it is malformed or forbidden, or exceeds a limit. `None` if this build does not know it.
+fn start_call(
+    shared: &Arc<Shared>,
+    caller: Caller,
+    call: Call,
+    free: usize,
+) -> Result<Option<InFlight>, Failure> {
     let (is_command, mut bytes) = match call.body {
         Some(call::Body::Command(command)) => (true, command),
         Some(call::Body::Query(query)) => (false, query),
@@ -164,6 +172,19 @@ fn start_call(shared: &Arc<Shared>, caller: Caller, call: Call, free: usize) -> 
     let measurement = Measurement { received: is_command.then(Instant::now), span: span.unwrap_or_default() };
     if bytes.len() > COMMAND_BYTES {
         return Err(Failure::Malformed(format!("{} bytes, but the limit is {COMMAND_BYTES}", bytes.len())));
+    }
+    let is_unknown = match shared.options.database {
+        "customer" if is_command => customer::Command::is_unknown_call(&bytes),
+        "customer" => customer::Query::is_unknown_call(&bytes),
+        "product" if is_command => product::Command::is_unknown_call(&bytes),
+        "product" => product::Query::is_unknown_call(&bytes),
+        "financial" if is_command => ledger::Command::is_unknown_call(&bytes),
+        "financial" => ledger::Query::is_unknown_call(&bytes),
+        _ => false,
+    };
+    if is_unknown {
+        shared.meter.record(&measurement, &Err(Failure::Malformed("an unknown call".into())));
+        return Ok(None);
     }
     if is_command {
         authorize_command(caller, shared.options.database, &bytes).map_err(Failure::Malformed)?;
@@ -180,10 +201,29 @@ fn start_call(shared: &Arc<Shared>, caller: Caller, call: Call, free: usize) -> 
     } else {
         (Either::Right(execute_after_hold(Arc::clone(shared), bytes).boxed()), None)
     };
-    Ok(InFlight { id: call.id, answer, measurement, _pass: pass, _permit: permit })
+    Ok(Some(InFlight { id: call.id, answer, measurement, _pass: pass, _permit: permit }))
 }
 
 async fn execute_after_hold(shared: Arc<Shared>, command: Bytes) -> Result<Bytes, Failure> {
     let _pass = shared.gate.pass().await;
     shared.group.execute(command).await
+}
+
+fn reply(id: u64, outcome: Result<Bytes, Failure>) -> Reply {
+    let body = match outcome {
+        Ok(response) => database::reply::Body::Response(response),
+        Err(failure) => database::reply::Body::Failure(to_proto(failure)),
+    };
+    Reply { id, body: Some(body) }
+}
+
+fn to_proto(failure: Failure) -> database::Failure {
+    let (kind, detail, retry_after) = match failure {
+        Failure::Malformed(why) => (failure::Kind::Malformed, why, Duration::ZERO),
+        Failure::Overloaded { retry_after } => (failure::Kind::Overloaded, String::new(), retry_after),
+        Failure::Unavailable(why) => (failure::Kind::Unavailable, why, Duration::ZERO),
+        Failure::OutcomeUnknown(why) => (failure::Kind::OutcomeUnknown, why, Duration::ZERO),
+    };
+    let retry_after_ms = u32::try_from(retry_after.as_millis()).unwrap_or(u32::MAX);
+    database::Failure { kind: kind.into(), detail, retry_after_ms }
 }
