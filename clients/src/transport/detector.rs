@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use agora_proto::internal::{smoothed_rtt, until_silent_for};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep};
 
 use crate::options::ClientOptions;
 
-/// The probe timeout is counted in ticks, so that a pause of this process uses up only one of them.
-const TICKS: u32 = 4;
 /// Keeps an outage from inflating the estimate of the round-trip time.
 const RTT_SAMPLE_MAX: Duration = Duration::from_secs(1);
 
@@ -50,7 +49,7 @@ impl Detector {
             let began = Instant::now();
             match detector.send(request, interval.saturating_add(2 * *rtt)).await {
                 Ok(_) => {
-                    *rtt = (3 * *rtt + began.elapsed().min(RTT_SAMPLE_MAX)) / 4;
+                    *rtt = smoothed_rtt(*rtt, began.elapsed().min(RTT_SAMPLE_MAX));
                     detector.heard();
                 }
                 Err(error) if error.is_timeout() => detector.suspect(),
@@ -72,17 +71,8 @@ impl Detector {
             tokio::select! {
                 biased;
                 response = &mut response => return response,
-                () = self.no_answer_for(timeout) => self.suspect(),
+                () = until_silent_for(timeout, || self.answers.load(Ordering::Relaxed), sleep) => self.suspect(),
             }
-        }
-    }
-
-    async fn no_answer_for(&self, timeout: Duration) {
-        let mut quiet_ticks = 0;
-        while quiet_ticks < TICKS {
-            let answers = self.answers.load(Ordering::Relaxed);
-            sleep(timeout / TICKS).await;
-            quiet_ticks = if self.answers.load(Ordering::Relaxed) == answers { quiet_ticks + 1 } else { 0 };
         }
     }
 
