@@ -5,11 +5,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_db_client::{CallError, Database, Options};
 use agora_net::{CertRole, Credentials, Dialer};
-use agora_process::{ClusterFile, Endpoint, Shop};
+use agora_process::Shop;
+use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::common::{Code, Role};
-use agora_proto::customer::{self, GetSession, TouchSession, command, query, response};
-use agora_proto::orders;
+use agora_proto::message;
+use agora_proto::v1::customer::{self, GetSession, TouchSession, command, query, response};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tokio_util::task::TaskTracker;
@@ -77,30 +79,19 @@ impl App {
     /// The password hasher or the payment client can't be set up.
     pub fn new(
         role: Role,
-        cluster: &ClusterFile,
+        cluster: &ClusterConfig,
         credentials: Option<&Credentials>,
     ) -> anyhow::Result<Arc<Self>> {
         let nodes = |endpoints: &[Endpoint]| {
-            endpoints.iter().map(|e| (e.name.clone(), e.host_port())).collect::<Vec<_>>()
+            endpoints.iter().map(|e| (e.name.clone(), e.address.clone())).collect::<Vec<_>>()
         };
-        let options = || agora_db_client::Options {
-            moves: cluster.move_counts(),
-            ..agora_db_client::Options::default()
-        };
+        let options = || Options { moves: cluster.moves.clone(), ..Options::default() };
         let dialer = |server| Dialer::new(credentials, server);
         let databases = Databases {
-            customer: agora_db_client::Database::new(
-                nodes(&cluster.customer),
-                options(),
-                dialer(CertRole::Customer),
-            ),
-            product: agora_db_client::Database::new(
-                nodes(&cluster.product),
-                options(),
-                dialer(CertRole::Product),
-            ),
+            customer: Database::new(nodes(&cluster.customer), options(), dialer(CertRole::Customer)),
+            product: Database::new(nodes(&cluster.product), options(), dialer(CertRole::Product)),
         };
-        let payments = PaymentClient::for_cluster(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
+        let payments = PaymentClient::for_config(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
         Ok(Arc::new(App {
             role,
             payments: Bank::new(payments, &databases.customer),
@@ -119,7 +110,7 @@ impl App {
             database_timeout: Duration::from_millis(cluster.admission.answer_within_ms),
             purchases: TaskTracker::new(),
             access_log: cluster.http.access_log,
-            shop: cluster.shop(),
+            shop: cluster.shop,
         }))
     }
 }
@@ -308,27 +299,8 @@ impl Context {
         keyed: Keyed,
         body: command::Body,
     ) -> Result<response::Body, Failure> {
-        let command = customer::Command {
-            session: caller.token.hash(),
-            body: Some(body),
-            ..customer::Command::default()
-        };
+        let command = message!(customer::Command { session: caller.token.hash(), body: Some(body) });
         let done = self.databases.command_customer(self.deadline, &keyed, command).await;
-        self.forget_if_ended(caller, done)
-    }
-
-    /// The same for a command on orders.
-    pub async fn execute_order_as(
-        &self,
-        caller: &Caller,
-        keyed: Keyed,
-        body: orders::command::Body,
-    ) -> Result<orders::response::Body, Failure> {
-        let done = self.databases.change_orders(self.deadline, Some(keyed), caller.token.hash(), body).await;
-        self.forget_if_ended(caller, done)
-    }
-
-    fn forget_if_ended<T>(&self, caller: &Caller, done: Result<T, Failure>) -> Result<T, Failure> {
         if matches!(&done, Err(Failure::Refused(refusal)) if refusal.code() == Code::InvalidSession) {
             self.sessions.remove(&caller.token);
         }
@@ -346,7 +318,7 @@ fn session_problem(failure: Failure) -> Problem {
 /// An unknown outcome of the touch is harmless: the caller's own operation has not started.
 fn touch_problem(failure: Failure) -> Problem {
     match failure {
-        Failure::Call(error @ agora_db_client::CallError::OutcomeUnknown(_)) => {
+        Failure::Call(error @ CallError::OutcomeUnknown(_)) => {
             tracing::warn!(%error, "could not record the use of a session");
             Problem::unavailable("the customer database can't be reached now; nothing happened")
         }

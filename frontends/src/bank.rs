@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_db_client::{Customer, Database};
+use agora_db_client::Database;
+use agora_db_client::internal::{Customer, any_purchase};
 use agora_proto::Cents;
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -80,7 +81,7 @@ impl Bank {
     async fn client(&self, deadline: Instant) -> Result<PaymentClient, PaymentError> {
         let mut witness = self.witness.lock().clone();
         if witness.is_none() {
-            let purchase = self.customer.any_purchase(deadline).boxed().await;
+            let purchase = any_purchase(&self.customer, deadline).boxed().await;
             let purchase = purchase.map_err(|error| PaymentError::NotDone(format!("no witness: {error}")))?;
             witness = purchase.unwrap_or_default().map(|id| Uuid::from_bytes(id).to_string());
             self.witness.lock().clone_from(&witness);
@@ -103,7 +104,7 @@ impl Bank {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::standard_cluster;
+    use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
 
     use super::*;
@@ -112,7 +113,8 @@ mod tests {
     #[tokio::test]
     async fn a_refund_stops_waiting_for_a_frozen_ledger_at_its_deadline() {
         let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let file = standard_cluster("unused".into(), || frozen.local_addr().unwrap());
+        let address = frozen.local_addr().unwrap();
+        let file = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
         let app = App::new(Role::Buyer, &file, None).unwrap();
         app.payments.set_witness("paid");
         let error = app.payments.refund("t", "r", Cents(5), Instant::now()).await.unwrap_err();

@@ -4,10 +4,12 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::{CallError, Customer, Database, Product, Schema};
+use agora_db_client::internal::{Customer, Product};
+use agora_db_client::{CallError, Database, Schema};
 use agora_proto::common::{Idempotency, Refusal};
+use agora_proto::message;
 use agora_proto::system::Header;
-use agora_proto::{customer, product};
+use agora_proto::v1::{customer, product};
 use futures::FutureExt;
 
 use crate::problem::Problem;
@@ -21,6 +23,10 @@ pub enum Failure {
     /// The account had too many wrong passwords. Nothing happened.
     #[error("too many wrong passwords")]
     Throttled(Duration),
+    /// The node does not know the call. Nothing happened. A group with such a node holds no data that only this call
+    /// shows, so a query can fall back on a plainer one.
+    #[error(transparent)]
+    UnknownCall(Refusal),
     /// There was no response.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -42,7 +48,7 @@ impl Failure {
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Refused(refusal) => refusal.into(),
+            Failure::Refused(refusal) | Failure::UnknownCall(refusal) => refusal.into(),
             Failure::Throttled(wait) => Problem::throttled(wait),
             Failure::Call(error) => error.into(),
             Failure::Unexpected(expected) => {
@@ -65,7 +71,7 @@ pub struct Keyed {
 }
 
 impl Keyed {
-    pub async fn execute<S: Schema>(
+    async fn execute<S: Schema>(
         &self,
         database: &Database<S>,
         command: &S::Command,
@@ -99,7 +105,7 @@ impl Databases {
         keyed: Option<Keyed>,
         body: customer::command::Body,
     ) -> Result<customer::response::Body, Failure> {
-        let command = customer::Command { body: Some(body), ..customer::Command::default() };
+        let command = customer::Command::from(body);
         match keyed {
             Some(keyed) => self.command_customer(deadline, &keyed, command).await,
             None => customer_body(self.customer.execute(&command, deadline).boxed().await?),
@@ -111,9 +117,9 @@ impl Databases {
         &self,
         deadline: Instant,
         keyed: &Keyed,
-        command: customer::Command,
+        mut command: customer::Command,
     ) -> Result<customer::response::Body, Failure> {
-        let command = customer::Command { idempotency: Some(keyed.hashes.clone()), ..command };
+        command.idempotency = Some(keyed.hashes.clone());
         customer_body(keyed.execute(&self.customer, &command, deadline).boxed().await?)
     }
 
@@ -122,7 +128,7 @@ impl Databases {
         deadline: Instant,
         body: customer::query::Body,
     ) -> Result<customer::response::Body, Failure> {
-        customer_body(self.customer.query(&customer::Query { body: Some(body) }, deadline).boxed().await?)
+        customer_body(self.customer.query(&body.into(), deadline).boxed().await?)
     }
 
     pub async fn change_product(
@@ -132,11 +138,28 @@ impl Databases {
         body: product::command::Body,
     ) -> Result<product::response::Body, Failure> {
         let idempotency = keyed.as_ref().map(|keyed| keyed.hashes.clone());
-        let command = product::Command { idempotency, body: Some(body) };
+        let command = message!(product::Command { idempotency, body: Some(body) });
         product_body(match keyed {
             Some(keyed) => keyed.execute(&self.product, &command, deadline).boxed().await?,
             None => self.product.execute(&command, deadline).boxed().await?,
         })
+    }
+
+    /// Sends any of the commands that edit an item, and returns the item with its details.
+    pub async fn edit_item(
+        &self,
+        deadline: Instant,
+        keyed: Keyed,
+        body: product::command::Body,
+    ) -> Result<product::DescribedItem, Failure> {
+        let command =
+            message!(product::Command { idempotency: Some(keyed.hashes.clone()), body: Some(body) });
+        let response = keyed.execute(&self.product, &command, deadline).boxed().await?;
+        if let Some(described) = response.described_item {
+            return Ok(described);
+        }
+        let item = expected!(product::Item, product_body(response)?)?;
+        Ok(message!(product::DescribedItem { item: Some(item) }))
     }
 
     pub async fn query_product(
@@ -144,13 +167,14 @@ impl Databases {
         deadline: Instant,
         body: product::query::Body,
     ) -> Result<product::response::Body, Failure> {
-        product_body(self.product.query(&product::Query { body: Some(body) }, deadline).boxed().await?)
+        product_body(self.product.query(&body.into(), deadline).boxed().await?)
     }
 }
 
 fn customer_body(response: customer::Response) -> Result<customer::response::Body, Failure> {
     match response.body {
         Some(customer::response::Body::Refusal(refusal)) => Err(Failure::Refused(refusal)),
+        Some(customer::response::Body::UnknownCall(refusal)) => Err(Failure::UnknownCall(refusal)),
         Some(customer::response::Body::Throttled(wait)) => {
             Err(Failure::Throttled(Duration::from_millis(wait.retry_after_ms)))
         }
@@ -162,6 +186,7 @@ fn customer_body(response: customer::Response) -> Result<customer::response::Bod
 fn product_body(response: product::Response) -> Result<product::response::Body, Failure> {
     match response.body {
         Some(product::response::Body::Refusal(refusal)) => Err(Failure::Refused(refusal)),
+        Some(product::response::Body::UnknownCall(refusal)) => Err(Failure::UnknownCall(refusal)),
         Some(body) => Ok(body),
         None => Err(Failure::Unexpected("a response of this version")),
     }
@@ -171,7 +196,7 @@ fn product_body(response: product::Response) -> Result<product::response::Body, 
 macro_rules! expected {
     ($database:ident :: $kind:ident, $body:expr) => {
         match $body {
-            agora_proto::$database::response::Body::$kind(value) => Ok(value),
+            agora_proto::v1::$database::response::Body::$kind(value) => Ok(value),
             _ => Err($crate::databases::Failure::Unexpected(stringify!($kind))),
         }
     };

@@ -11,14 +11,13 @@ use agora_proto::common::Role;
 mod app;
 mod auth;
 mod bank;
+mod compat;
 mod connections;
 mod crash;
 mod databases;
-mod extensions;
 pub mod financial;
 mod handler;
 mod idempotency;
-pub mod ledger_dump;
 mod limits;
 mod month;
 pub mod payment;
@@ -31,6 +30,7 @@ mod tcp;
 mod web;
 mod withdrawals;
 
+pub use compat::ledger_dump;
 pub use financial::financial_main;
 #[cfg(fuzzing)]
 pub use {financial::fuzz::fuzz_soap_request, payment::fuzz::fuzz_soap_reply, tcp::fuzz::fuzz_tcp};

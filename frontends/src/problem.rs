@@ -247,17 +247,9 @@ impl From<Refusal> for Problem {
     }
 }
 
-/// Older nodes report an unsupported call with these messages.
-pub fn is_unknown_call(malformed: &str) -> bool {
-    malformed.contains("of a later version") || malformed.contains("that is known")
-}
-
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::Malformed(detail) if is_unknown_call(&detail) => Problem::unavailable(
-                "this needs a later cluster version: finish upgrading the database nodes (see `agora status`)",
-            ),
             CallError::Malformed(detail) => {
                 tracing::error!(detail, "a database does not understand this frontend");
                 Problem::internal()

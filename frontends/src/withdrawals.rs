@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use agora_proto::customer::{self, ListWithdrawals};
-use agora_proto::product::{self, WithdrawItems};
+use agora_proto::v1::customer::{self, ListWithdrawals};
+use agora_proto::v1::product::{self, WithdrawItems};
 
 use crate::databases::{Databases, Failure, expected};
 

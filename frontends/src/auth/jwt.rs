@@ -4,7 +4,7 @@
 //! which the frontends share through the customer database, opens no session.
 
 use agora_proto::common::Role;
-use agora_proto::customer_extension::SigningKeys;
+use agora_proto::v1::customer::SigningKeys;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use ring::signature::{Ed25519KeyPair, KeyPair};

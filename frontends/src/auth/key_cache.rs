@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_db_client::internal::signing_keys;
 use agora_proto::common::Code;
-use agora_proto::customer::{SigningKey, command};
-use agora_proto::customer_extension::SigningKeys;
+use agora_proto::v1::customer::{SigningKey, SigningKeys, command};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
@@ -44,7 +44,7 @@ impl KeyCache {
     /// Reads the keys linearizably, and creates the first one.
     pub async fn fetch(&self, databases: &Databases, deadline: Instant) -> Result<Arc<KeySet>, Problem> {
         let started = Instant::now();
-        let mut stored = match databases.customer.signing_keys(deadline).boxed().await? {
+        let mut stored = match signing_keys(&databases.customer, deadline).boxed().await? {
             // The node predates rotation, so there is at most one key.
             Err(refusal) if refusal.code() == Code::Unavailable => SigningKeys::default(),
             stored => stored?,

@@ -19,11 +19,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_db_node::ledger::LedgerNode;
+use agora_db_node::internal::start_ledger;
 use agora_net::Acceptor;
-use agora_process::{
-    ClusterFile, Role, Server, connections_possible, run_program, shutdown_signal, standard_cluster,
-};
+use agora_process::internal::{ClusterConfig, bind_server};
+use agora_process::{Role, Server, connections_possible, run_program, shutdown_signal};
 use anyhow::Context;
 use clap::Parser;
 use futures::FutureExt;
@@ -76,19 +75,19 @@ pub fn financial_main(args: Vec<OsString>) -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let file = ClusterFile::read(&arguments.config)?;
-    file.find(Role::Financial, &arguments.name)?;
+    let config = ClusterConfig::read(&arguments.config)?;
+    config.find(Role::Financial, &arguments.name)?;
     let decisions = Decisions {
-        approval_rate: arguments.approval_rate.unwrap_or(file.financial.approval_rate),
-        seed: arguments.seed.unwrap_or(file.financial.seed),
+        approval_rate: arguments.approval_rate.unwrap_or(config.financial.approval_rate),
+        seed: arguments.seed.unwrap_or(config.financial.seed),
     };
     let runtime = agora_process::runtime().context("can't start a runtime")?;
     let served = runtime.block_on(async {
         let stop = shutdown_signal().context("can't listen for signals")?;
-        let bound = stop.run_until_cancelled(Server::bind(&file, Role::Financial, &arguments.name)).await;
+        let bound = stop.run_until_cancelled(bind_server(&config, Role::Financial, &arguments.name)).await;
         let Some(server) = bound.transpose()? else { return Ok(()) };
         tracing::info!(name = arguments.name, approval_rate = decisions.approval_rate, "financial service");
-        serve_on(server, &file, &arguments.name, file.data_of(&arguments.name), decisions, stop).await
+        serve_on(server, &config, &arguments.name, config.data_of(&arguments.name), decisions, stop).await
     });
     runtime.shutdown_timeout(CLOSE_TIMEOUT);
     served
@@ -109,8 +108,8 @@ pub async fn serve(
     // In a runtime of its own: dropping that ends the node's background tasks, which keep the directory locked.
     let run = move || {
         agora_process::runtime()?.block_on(async {
-            let (file, listener) =
-                (standard_cluster(PathBuf::new(), || address), TcpListener::from_std(listener)?);
+            let config = ClusterConfig::standard(PathBuf::new(), || (address.ip(), address.port()).into());
+            let listener = TcpListener::from_std(listener)?;
             let server = Server {
                 listener,
                 acceptor: Acceptor::Plain,
@@ -118,7 +117,7 @@ pub async fn serve(
                 metrics: None,
                 exporter: None,
             };
-            serve_on(server, &file, &file.financial.name, data, decisions, stop).await
+            serve_on(server, &config, &config.financial.members[0].name, data, decisions, stop).await
         })
     };
     tokio::task::spawn_blocking(run).await?
@@ -126,7 +125,7 @@ pub async fn serve(
 
 async fn serve_on(
     server: Server,
-    file: &ClusterFile,
+    config: &ClusterConfig,
     name: &str,
     data: PathBuf,
     decisions: Decisions,
@@ -136,7 +135,7 @@ async fn serve_on(
     if let Some(listener) = server.metrics {
         tokio::spawn(agora_telemetry::serve(listener, probes.router()).boxed());
     }
-    let node = LedgerNode::start(file, name, data, server.credentials.as_ref(), stop.clone()).await?;
+    let node = start_ledger(config, name, data, server.credentials.as_ref(), stop.clone()).await?;
     probes.report_on(node.ledger());
     // The connection limit bounds this queue.
     let (grpc, diverted) = mpsc::unbounded_channel();

@@ -26,9 +26,9 @@ use super::decision::Decisions;
 use super::operations::{AuthorizePayment, Operation};
 use super::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
 use super::wsdl::wsdl;
+use crate::crash;
 use crate::handler::erase;
 use crate::month::Month;
-use crate::{crash, ledger_dump};
 
 /// Answers with a JSON array of [`Member`]s, or 503 if this member is not ready.
 pub(crate) const MEMBERS_PATH: &str = "/members";
@@ -70,7 +70,7 @@ pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router)
         .route("/", get(erase(describe)).post(erase(call)))
         .route(MEMBERS_PATH, get(erase(members)))
         .route("/ledger", get(erase(totals)))
-        .route(ledger_dump::PATH, get(erase(snapshot)))
+        .route(agora_ledger::internal::SNAPSHOT_PATH, get(erase(snapshot)))
         .route_layer(from_fn(authorize))
         .with_state(Arc::new(service))
         .merge(probes)

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_proto::{Cents, WITNESS_HEADER, key_hash};
 use agora_telemetry::{Span, TRACEPARENT};
 use parking_lot::Mutex;
@@ -147,17 +148,15 @@ impl PaymentClient {
     ///
     /// # Errors
     /// The HTTP client can't be set up.
-    pub fn for_cluster(
-        file: &ClusterFile,
+    #[doc(hidden)]
+    pub fn for_config(
+        config: &ClusterConfig,
         timeouts: PaymentTimeouts,
         dialer: &Dialer,
     ) -> Result<Self, PaymentError> {
-        let members = file.members(Role::Financial).into_iter();
-        Self::for_members(
-            members.map(|(id, it)| (id, file.url(it.address) + "/")).collect(),
-            timeouts,
-            dialer,
-        )
+        let members = config.members(Role::Financial).into_iter();
+        let urls = members.map(|(id, member)| (id, config.url(&member.address) + "/"));
+        Self::for_members(urls.collect(), timeouts, dialer)
     }
 
     /// The members are base URLs by member id.

@@ -1,7 +1,7 @@
 //! Counts purchases by the state in which this frontend left them.
 
 use agora_proto::common::Code;
-use agora_proto::customer::{Purchase, PurchaseState};
+use agora_proto::v1::customer::{Purchase, PurchaseState};
 use metrics::Counter;
 
 /// Starts each series at zero, so that a rate includes its first purchase.

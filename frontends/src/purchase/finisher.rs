@@ -11,9 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_proto::common::{Code, Refusal};
-use agora_proto::customer::{self, ClaimPurchases, GetUnfinished, Purchase};
 use agora_proto::limits::PURCHASES_CLAIMED;
-use agora_proto::orders::{self, Refund, RefundStep};
+use agora_proto::v1::customer::{self, ClaimPurchases, GetUnfinished, Purchase, Refund, RefundStep};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -25,9 +24,8 @@ use crate::app::App;
 use crate::crash;
 use crate::databases::{Failure, expected};
 use crate::purchase::gc;
-use crate::purchase::id::uuid;
 use crate::purchase::refund::RefundSteps;
-use crate::purchase::steps::{Charge, Steps, is_settled};
+use crate::purchase::steps::{Charge, Steps, is_settled, uuid};
 
 /// Jittered by 25%, so that frontends do not poll in step.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -146,16 +144,16 @@ impl Finisher {
     async fn refund_round(&self, job: Job) -> Result<bool, Failure> {
         let repayments = matches!(job, Job::Repay);
         let (databases, deadline) = (self.app.databases.patient(), Instant::now() + POLL_TIMEOUT);
-        let query = orders::query::Body::GetUnfinishedRefunds(GetUnfinished {});
-        let unfinished = expected!(orders::Unfinished, databases.query_orders(deadline, query).await?)?;
+        let query = customer::query::Body::GetUnfinishedRefunds(GetUnfinished {});
+        let unfinished = expected!(customer::Unfinished, databases.query_customer(deadline, query).await?)?;
         metrics::gauge!("agora_refunds_unfinished").set(unfinished.purchases as f64);
         let due = if repayments { unfinished.voids_due } else { unfinished.due };
         if !due {
             return Ok(false);
         }
-        let command = orders::command::Body::ClaimRefunds(new_claim(repayments));
-        let claimed = databases.change_orders(deadline, None, Bytes::new(), command).await?;
-        let claimed = expected!(orders::Refunds, claimed)?.refunds;
+        let command = customer::command::Body::ClaimRefunds(new_claim(repayments));
+        let claimed = databases.change_customer(deadline, None, command).await?;
+        let claimed = expected!(customer::Refunds, claimed)?.refunds;
         let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
         let tasks = claimed.into_iter().map(|refund| {
             let finisher = self.clone();

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_proto::customer::{self, GetOver};
 use agora_proto::limits::PURCHASES_AT_ONCE;
-use agora_proto::product::{self, ForgetSold, ListSold};
+use agora_proto::v1::customer::{self, GetOver};
+use agora_proto::v1::product::{self, ForgetSold, ListSold};
 
 use crate::app::App;
 use crate::databases::{Failure, expected};

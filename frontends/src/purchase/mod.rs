@@ -21,19 +21,16 @@
 //! A transient failure aborts the purchase with `unavailable`. That response is not final: a retry with the
 //! same key starts a new attempt under a new purchase id.
 
-mod backoff;
 pub mod counters;
 pub mod finisher;
 mod gc;
-mod id;
 pub mod refund;
 mod run;
 mod steps;
 
 use agora_proto::common::Code;
-use agora_proto::customer::{self, BeginPurchase, PurchaseState};
 use agora_proto::message;
-use agora_proto::orders::{self, BeginOrder};
+use agora_proto::v1::customer::{self, BeginOrder, BeginPurchase, PurchaseState};
 use bytes::Bytes;
 use prost::Message;
 use uuid::Builder;
@@ -42,9 +39,9 @@ use crate::app::Context;
 use crate::crash;
 use crate::databases::{Failure, Keyed, expected};
 use crate::problem::Problem;
-pub use id::id_text;
-use id::uuid;
 pub use run::Order;
+pub use steps::id_text;
+use steps::uuid;
 
 /// Attempts per idempotency key. Only transient failures lead to another attempt.
 const ATTEMPTS_MAX: u8 = 16;
@@ -98,20 +95,20 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
     }
 }
 
-/// Without an address it sends the released command, which works during an upgrade.
+/// Without an address it sends `BeginPurchase`, which works at any cluster version.
 async fn send(
     context: &Context,
     order: &Order,
     keyed: Keyed,
     begin: BeginPurchase,
 ) -> Result<customer::Purchase, Failure> {
-    if order.ship_to.is_none() {
-        let command = customer::command::Body::BeginPurchase(begin);
-        return expected!(customer::Purchase, context.execute_as(&order.caller, keyed, command).await?);
-    }
-    let begin = message!(BeginOrder { purchase: Some(begin), ship_to: order.ship_to.clone() });
-    let command = orders::command::Body::BeginOrder(begin);
-    expected!(orders::Purchase, context.execute_order_as(&order.caller, keyed, command).await?)
+    let command = match order.ship_to.clone() {
+        None => customer::command::Body::BeginPurchase(begin),
+        ship_to => {
+            customer::command::Body::BeginOrder(message!(BeginOrder { purchase: Some(begin), ship_to }))
+        }
+    };
+    expected!(customer::Purchase, context.execute_as(&order.caller, keyed, command).await?)
 }
 
 fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {

@@ -13,9 +13,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use agora_proto::customer::PurchaseLine;
-use agora_proto::orders::{self, AdvanceRefund, Refund, RefundStep};
-use agora_proto::product_extension::{self, ReturnLine};
+use agora_proto::v1::customer::{self, AdvanceRefund, PurchaseLine, Refund, RefundStep};
+use agora_proto::v1::product::{self, ReturnLine};
 use agora_proto::{Cents, message};
 use bytes::Bytes;
 
@@ -23,9 +22,7 @@ use crate::app::App;
 use crate::crash;
 use crate::databases::{Databases, Failure};
 use crate::payment::PaymentError;
-use crate::purchase::backoff::Backoff;
-use crate::purchase::id::id_text;
-use crate::purchase::steps::SettleError;
+use crate::purchase::steps::{Backoff, SettleError, id_text, uuid};
 
 /// The steps of one refund.
 #[derive(Clone)]
@@ -58,9 +55,7 @@ impl RefundSteps {
             seller_id: self.line.seller_id,
             restocked: if self.restock { self.line.quantity } else { 0 },
         });
-        self.databases
-            .change_items(deadline, None, product_extension::command::Body::ReturnLine(line))
-            .await?;
+        self.databases.change_product(deadline, None, product::command::Body::ReturnLine(line)).await?;
         self.crash_point("returned").await;
         self.record(RefundStep::Return, deadline).await?;
         self.crash_point("return-recorded").await;
@@ -101,11 +96,11 @@ impl RefundSteps {
             item: self.line.item,
             done: done.into()
         });
-        let command = orders::command::Body::AdvanceRefund(advance);
-        self.databases.change_orders(deadline, None, Bytes::new(), command).await.map(drop)
+        let command = customer::command::Body::AdvanceRefund(advance);
+        self.databases.change_customer(deadline, None, command).await.map(drop)
     }
 
     pub async fn crash_point(&self, name: &'static str) {
-        crash::point(name, super::id::uuid(&self.purchase_id)).await;
+        crash::point(name, uuid(&self.purchase_id)).await;
     }
 }

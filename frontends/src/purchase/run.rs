@@ -4,9 +4,8 @@ use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
-use agora_proto::customer;
-use agora_proto::orders::Address;
-use agora_proto::product::ReservationState;
+use agora_proto::v1::customer::{self, Address};
+use agora_proto::v1::product::ReservationState;
 use futures::FutureExt;
 
 use crate::app::{Caller, Context};

@@ -1,25 +1,24 @@
 //! The saga's steps. Each is idempotent by purchase id, so any frontend may run it.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
 use agora_proto::common::Refusal;
-use agora_proto::customer::{
+use agora_proto::v1::customer::{
     self, AbortPurchase, CompletePurchase, PurchaseLine, PurchaseState, SettlePurchase,
 };
-use agora_proto::product::{
+use agora_proto::v1::product::{
     self, CommitReservation, ReleaseReservation, Reservation, ReservationState, Reserve, ReserveLine,
     ReservedLine,
 };
 use bytes::Bytes;
+use uuid::Uuid;
 
 use crate::app::App;
 use crate::crash;
 use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
-use crate::purchase::backoff::Backoff;
-use crate::purchase::id::{id_text, uuid};
 
 /// Whether the card may have been charged, which decides if compensation owes a void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,11 +222,48 @@ fn purchase_line(line: ReservedLine) -> PurchaseLine {
     }
 }
 
+/// A purchase's id as clients and the financial service see it.
+pub fn id_text(id: &[u8]) -> String {
+    uuid(id).to_string()
+}
+
+/// The databases store a purchase's id as the bytes of a UUID.
+pub fn uuid(id: &[u8]) -> Uuid {
+    Uuid::from_slice(id).unwrap_or_default()
+}
+
+/// Initial and maximum backoff between calls to the financial service.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+
+/// Exponential backoff with jitter, up to a deadline.
+pub struct Backoff {
+    deadline: Instant,
+    pause: Duration,
+}
+
+impl Backoff {
+    pub fn until(deadline: Instant) -> Self {
+        Backoff { deadline, pause: BACKOFF.0 }
+    }
+
+    /// Sleeps before the next attempt, or returns false if there is no time for one.
+    pub async fn wait(&mut self, error: &PaymentError) -> bool {
+        if Instant::now() + self.pause >= self.deadline {
+            tracing::warn!(%error, "giving up on the financial service");
+            return false;
+        }
+        tracing::debug!(%error, "retrying the call to the financial service");
+        tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.5..1.0))).await;
+        self.pause = (self.pause * 2).min(BACKOFF.1);
+        true
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use agora_process::standard_cluster;
+    use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
     use futures::FutureExt;
     use tokio::net::TcpListener;
@@ -238,7 +274,8 @@ mod tests {
     async fn no_payment_is_requested_after_the_deadline() {
         let financial = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = financial.local_addr().unwrap();
-        let app = App::new(Role::Buyer, &standard_cluster("unused".into(), || address), None).unwrap();
+        let config = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
+        let app = App::new(Role::Buyer, &config, None).unwrap();
         app.payments.set_witness("paid");
         let steps = Steps::new(&app, &Bytes::from_static(&[7; 16]));
         let card = Card {

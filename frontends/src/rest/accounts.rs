@@ -1,8 +1,8 @@
 //! `POST /buyers` and `POST /sellers`: new accounts.
 
 use agora_proto::common::Role;
-use agora_proto::customer::{CreateAccount, command};
 use agora_proto::limits::{DISPLAY_NAME_CHARS, USERNAME_CHARS};
+use agora_proto::v1::customer::{CreateAccount, command};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};

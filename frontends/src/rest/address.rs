@@ -1,7 +1,7 @@
 //! The delivery address of a purchase. It has no `Debug`, and errors never quote it.
 
 use agora_proto::message;
-use agora_proto::orders::Address;
+use agora_proto::v1::customer::Address;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
-use agora_proto::customer::{self, AddToCart, ClearCart, GetCart, RemoveFromCart, command};
-use agora_proto::product_extension::Item;
+use agora_proto::v1::customer::{self, AddToCart, ClearCart, GetCart, RemoveFromCart, command};
+use agora_proto::v1::product::DescribedItem;
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -196,7 +196,11 @@ pub async fn clear(
 
 /// Renders the cart after a mutation. It has taken effect, so this waits out overload and never reports that
 /// nothing happened.
-async fn changed(context: &Context, cart: customer::Cart, seen: Option<Item>) -> Result<Json<Cart>, Problem> {
+async fn changed(
+    context: &Context,
+    cart: customer::Cart,
+    seen: Option<DescribedItem>,
+) -> Result<Json<Cart>, Problem> {
     with_items(context, &context.databases.patient(), cart, seen)
         .await
         .map(Json)
@@ -209,9 +213,9 @@ async fn with_items(
     context: &Context,
     databases: &Databases,
     cart: customer::Cart,
-    seen: Option<Item>,
+    seen: Option<DescribedItem>,
 ) -> Result<Cart, Problem> {
-    let mut items: Vec<Item> = seen.into_iter().collect();
+    let mut items: Vec<DescribedItem> = seen.into_iter().collect();
     let is_seen = |id: &ItemId| items.iter().any(|item| id_of(item) == Some(*id));
     let ids: Vec<ItemId> = cart.lines.iter().filter_map(|line| line.item).filter(|id| !is_seen(id)).collect();
     if !ids.is_empty() {
@@ -220,17 +224,17 @@ async fn with_items(
     Ok(join(cart, items))
 }
 
-fn id_of(found: &Item) -> Option<ItemId> {
+fn id_of(found: &DescribedItem) -> Option<ItemId> {
     found.item.as_ref()?.id
 }
 
-fn join(cart: customer::Cart, items: Vec<Item>) -> Cart {
-    let mut items: HashMap<ItemId, Item> =
+fn join(cart: customer::Cart, items: Vec<DescribedItem>) -> Cart {
+    let mut items: HashMap<ItemId, DescribedItem> =
         items.into_iter().filter_map(|item| Some((id_of(&item)?, item))).collect();
     let mut total = Cents(0);
     let lines = cart.lines.into_iter().map(|line| {
         let id = line.item.unwrap_or_default();
-        let Item { item, details, .. } = items.remove(&id).unwrap_or_default();
+        let DescribedItem { item, details, .. } = items.remove(&id).unwrap_or_default();
         let (item, details) = (item.as_ref(), details.unwrap_or_default());
         let price = item.map_or(Cents(0), |item| Cents(item.price_cents));
         total.0 = total.0.saturating_add(price.0.saturating_mul(line.quantity.into()));
@@ -250,7 +254,8 @@ fn join(cart: customer::Cart, items: Vec<Item>) -> Cart {
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::{message, product};
+    use agora_proto::message;
+    use agora_proto::v1::product;
 
     use super::*;
 
@@ -266,7 +271,8 @@ mod tests {
             quantity: 7,
             ..Default::default()
         };
-        let shown = serde_json::to_value(join(cart, vec![message!(Item { item: Some(lamp) })])).unwrap();
+        let shown =
+            serde_json::to_value(join(cart, vec![message!(DescribedItem { item: Some(lamp) })])).unwrap();
         assert_eq!(
             shown,
             serde_json::json!({

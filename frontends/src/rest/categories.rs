@@ -1,13 +1,13 @@
 //! `GET /categories`: the categories that have names.
 
 use agora_proto::message;
-use agora_proto::product_extension::{ListCategories, query};
+use agora_proto::v1::product::{ListCategories, query};
 use axum::Json;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
-use crate::databases::expected;
+use crate::databases::{Failure, expected};
 use crate::problem::Problem;
 use crate::rest::cursor::{self, Listing};
 use crate::rest::query::{Page, RawQuery};
@@ -47,10 +47,10 @@ async fn page(context: &Context, query: &RawQuery) -> Result<CategoryPage, Probl
     let after = cursor.map(|text| cursor::decode(Listing::Categories, b"", &text)).transpose()?;
     let after = after.map(|(category, _)| u32::try_from(category).unwrap_or(u32::MAX));
     let query = query::Body::ListCategories(message!(ListCategories { limit, after }));
-    let page = match context.databases.query_items(context.deadline, query).await {
+    let page = match context.databases.query_product(context.deadline, query).await {
         // No category has a name while a node of an earlier release is left.
-        Err(failure) if failure.is_unknown_call() => Default::default(),
-        page => expected!(product_extension::CategoryPage, page?)?,
+        Err(Failure::UnknownCall(_)) => Default::default(),
+        page => expected!(product::CategoryPage, page?)?,
     };
     let categories = page.categories.into_iter().map(|it| Category { category: it.category, name: it.name });
     let next_cursor = page.next.map(|last| cursor::encode(Listing::Categories, b"", (last.into(), 0)));

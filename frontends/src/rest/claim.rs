@@ -7,7 +7,7 @@
 
 use agora_db_client::CallError;
 use agora_proto::common::{ClaimKey, Code, Role};
-use agora_proto::{customer, product};
+use agora_proto::v1::{customer, product};
 
 use crate::app::{Caller, Context};
 use crate::databases::{Failure, Keyed};

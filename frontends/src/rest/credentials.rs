@@ -1,7 +1,8 @@
 //! Checking a password against an account, under the customer database's throttle.
 
-use agora_proto::customer::{Challenge, Command, GetChallenge, Proof, command, query, response};
 use agora_proto::limits::PASSWORD_CHARS;
+use agora_proto::message;
+use agora_proto::v1::customer::{Challenge, Command, GetChallenge, Proof, command, query, response};
 use serde::Deserializer;
 
 use crate::app::Context;
@@ -57,6 +58,6 @@ pub async fn change_session(
     claim: Option<Keyed>,
     body: command::Body,
 ) -> Result<response::Body, Failure> {
-    let command = Command { claim: claim.map(|claim| claim.hashes), body: Some(body), ..Command::default() };
+    let command = message!(Command { claim: claim.map(|claim| claim.hashes), body: Some(body) });
     context.databases.command_customer(context.deadline, &keyed, command).await
 }

@@ -2,8 +2,8 @@
 
 use agora_proto::common::ItemId;
 use agora_proto::message;
-use agora_proto::orders::{self, HasBought};
-use agora_proto::product::{GiveFeedback, Vote, command};
+use agora_proto::v1::customer::{self, HasBought};
+use agora_proto::v1::product::{GiveFeedback, Vote, command};
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -81,6 +81,6 @@ pub async fn give(
 
 async fn has_bought(context: &Context, caller: &Caller, item: ItemId) -> Result<bool, Failure> {
     let query =
-        orders::query::Body::HasBought(message!(HasBought { buyer_id: caller.user.id, item: Some(item) }));
-    expected!(orders::HasBought, context.databases.query_orders(context.deadline, query).await?)
+        customer::query::Body::HasBought(message!(HasBought { buyer_id: caller.user.id, item: Some(item) }));
+    expected!(customer::HasBought, context.databases.query_customer(context.deadline, query).await?)
 }

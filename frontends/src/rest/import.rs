@@ -4,8 +4,7 @@ use agora_catalog::{self as catalog, Condition, Import, ItemDetails, Listings, L
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{PAGE_ITEMS_MAX, UNITS_MAX};
-use agora_proto::product::{self, ListItemsOfSeller, query};
-use agora_proto::product_extension as extension;
+use agora_proto::v1::product::{self, ListItemsOfSeller, query};
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -13,10 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
-use crate::databases::expected;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::receive_up_to;
-use crate::rest::items::NewItem;
+use crate::rest::items::{NewItem, lookup};
 use crate::rest::query::{RawQuery, number, single, string};
 
 const FILE_BYTES: usize = 4 << 20;
@@ -156,28 +154,13 @@ async fn listed(context: &Context, seller_id: u64) -> Result<Listings, Problem> 
     let (mut listings, mut after) = (Listings::default(), None);
     loop {
         let list = ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after };
-        let detailed = extension::query::Body::ListItemsOfSeller(list);
-        after = match context.databases.query_items(context.deadline, detailed).await {
-            Err(failure) if failure.is_unknown_call() => {
-                let page =
-                    context.databases.query_product(context.deadline, query::Body::ListItemsOfSeller(list));
-                let page = expected!(product::ItemPage, page.await?)?;
-                listings.extend(page.items.into_iter().map(row));
-                page.next_item
-            }
-            page => {
-                let page = expected!(product_extension::ItemPage, page?)?;
-                for listed in page.items {
-                    let (id, item) = row(listed.item.unwrap_or_default());
-                    listings.insert(
-                        id,
-                        &item,
-                        &details(listed.details.unwrap_or_default(), listed.category_name),
-                    );
-                }
-                page.next_item
-            }
-        };
+        let page = lookup::page(&context.databases, context.deadline, &query::Body::ListDescribedItems(list))
+            .await?;
+        for listed in page.items {
+            let (id, item) = row(listed.item.unwrap_or_default());
+            listings.insert(id, &item, &details(listed.details.unwrap_or_default(), listed.category_name));
+        }
+        after = page.next_item;
         if after.is_none() {
             return Ok(listings);
         }
@@ -192,7 +175,7 @@ fn row(item: product::Item) -> (ItemId, catalog::NewItem) {
     (id, catalog::NewItem { name, category: id.category, keywords, condition, price, quantity })
 }
 
-fn details(stored: extension::Details, category_name: String) -> ItemDetails {
+fn details(stored: product::Details, category_name: String) -> ItemDetails {
     let mut details = ItemDetails::default();
     details.sku = stored.sku;
     details.title = stored.title;

@@ -5,13 +5,11 @@
 
 mod details;
 pub mod lookup;
-mod released_edit;
 mod requests;
 
 use agora_proto::common::ItemId;
 use agora_proto::limits::UNITS_MAX;
-use agora_proto::product::{ListItemsOfSeller, RemoveItem, UpdateUnits, command};
-use agora_proto::product_extension::query;
+use agora_proto::v1::product::{ListItemsOfSeller, RemoveItem, UpdateUnits, command, query};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::Deserialize;
@@ -29,8 +27,8 @@ use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, Page, RawQuery};
 use crate::rest::types::{Item, ItemPage, ItemUnits};
 use details::ItemFields;
+use requests::ItemEdit;
 pub use requests::NewItem;
-use requests::{Command, ItemEdit};
 
 const QUANTITY_MAX: i64 = UNITS_MAX.cast_signed();
 
@@ -62,17 +60,9 @@ pub async fn register(
     let fields = arrived(fields)?;
     let (context, user) = context.user_after_body(&token).await?;
     let (key, item) = (key?, fields?.0.parse::<NewItem>()?);
-    let (databases, deadline) = (&context.databases, context.deadline);
-    let registered = match item.command(&key, &user)? {
-        (keyed, Command::Released(command)) => expected!(
-            product::ItemRegistered,
-            databases.change_product(deadline, Some(keyed), command).await?
-        )?,
-        (keyed, Command::WithDetails(command)) => {
-            let registered = databases.change_items(deadline, Some(keyed), command).await?;
-            expected!(product_extension::ItemRegistered, registered)?
-        }
-    };
+    let (keyed, command) = item.command(&key, &user)?;
+    let registered = context.databases.change_product(context.deadline, Some(keyed), command).await?;
+    let registered = expected!(product::ItemRegistered, registered)?;
     let status = if registered.merged { StatusCode::OK } else { StatusCode::CREATED };
     Ok((status, Json(ItemUnits::new(registered.id, registered.quantity))))
 }
@@ -87,7 +77,8 @@ pub async fn register(
 pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
     let Page { limit, cursor } = query.parse()?;
     let after = cursor.map(|text| item_of(&text)).transpose()?;
-    let query = query::Body::ListItemsOfSeller(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
+    let query =
+        query::Body::ListDescribedItems(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
     let page = lookup::page(&context.databases, context.deadline, &query).await?;
     let next =
         page.next_item.map(|id| cursor::encode(Listing::OwnItems, b"", (id.category.into(), id.number)));
@@ -118,16 +109,8 @@ pub async fn edit(
     let fields = arrived(fields)?;
     let (context, user) = context.user_after_body(&token).await?;
     let (key, ItemFields(fields), item) = (key?, fields?, path.item()?);
-    let (databases, deadline) = (&context.databases, context.deadline);
-    let changed = match fields.parse::<ItemEdit>()?.command(&key, &user, item)? {
-        (keyed, Command::Released(command)) => {
-            released_edit::execute(databases, deadline, keyed, command).await?
-        }
-        (keyed, Command::WithDetails(command)) => {
-            expected!(product_extension::Item, databases.change_items(deadline, Some(keyed), command).await?)?
-        }
-    };
-    Ok(Json(changed.into()))
+    let (keyed, command) = fields.parse::<ItemEdit>()?.command(&key, &user, item)?;
+    Ok(Json(context.databases.edit_item(context.deadline, keyed, command).await?.into()))
 }
 
 /// Add units to one of your items, or take some away.

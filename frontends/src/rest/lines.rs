@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use agora_proto::common::{Code, Role};
 use agora_proto::limits::TRACKING_CHARS;
 use agora_proto::message;
-use agora_proto::orders::{self, ChangeLine, LineState, RefundStep, command};
+use agora_proto::v1::customer::{self, ChangeLine, LineState, RefundStep, command};
 use axum::Json;
 use futures::FutureExt;
 use serde::de::Error;
@@ -40,19 +40,19 @@ pub enum LineStatus {
 impl LineStatus {
     pub fn of(state: &LineState) -> Self {
         match state.status() {
-            orders::LineStatus::Shipped => LineStatus::Shipped,
-            orders::LineStatus::Cancelled => LineStatus::Cancelled,
-            orders::LineStatus::Refunded => LineStatus::Refunded,
+            customer::LineStatus::Shipped => LineStatus::Shipped,
+            customer::LineStatus::Cancelled => LineStatus::Cancelled,
+            customer::LineStatus::Refunded => LineStatus::Refunded,
             _ => LineStatus::Paid,
         }
     }
 
     pub fn to_wire(self) -> i32 {
         i32::from(match self {
-            LineStatus::Paid => orders::LineStatus::Paid,
-            LineStatus::Shipped => orders::LineStatus::Shipped,
-            LineStatus::Cancelled => orders::LineStatus::Cancelled,
-            LineStatus::Refunded => orders::LineStatus::Refunded,
+            LineStatus::Paid => customer::LineStatus::Paid,
+            LineStatus::Shipped => customer::LineStatus::Shipped,
+            LineStatus::Cancelled => customer::LineStatus::Cancelled,
+            LineStatus::Refunded => customer::LineStatus::Refunded,
         })
     }
 }
@@ -211,11 +211,11 @@ async fn change(context: Context, token: Token, request: Request) -> Result<Json
 
 /// Succeeds once the units are back, whether or not the financial service is up.
 async fn run(context: Context, caller: Caller, keyed: Keyed, command: ChangeLine) -> Result<(), Problem> {
-    let changed = match context.execute_order_as(&caller, keyed, command::Body::ChangeLine(command)).await {
+    let changed = match context.execute_as(&caller, keyed, command::Body::ChangeLine(command)).await {
         Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseConflict => {
             return Err(Problem::status_conflict(refusal.detail));
         }
-        changed => expected!(orders::LineChanged, changed?)?,
+        changed => expected!(customer::LineChanged, changed?)?,
     };
     let Some(refund) = changed.refund else { return Ok(()) };
     let steps = RefundSteps::new(context.app(), refund);

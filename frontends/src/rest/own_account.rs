@@ -4,7 +4,7 @@
 //! database either replays its first answer or refuses.
 
 use agora_proto::common::Role;
-use agora_proto::customer::{ChangePassword, CloseAccount, Proof, command};
+use agora_proto::v1::customer::{ChangePassword, CloseAccount, Proof, command};
 use axum::http::StatusCode;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -1,9 +1,8 @@
 //! `POST /purchases` and `GET /purchases`: checkout and purchase history.
 
 use agora_proto::Cents;
-use agora_proto::customer::{self, ListPurchases, PurchaseCursor};
 use agora_proto::message;
-use agora_proto::orders::{self, LineState, OrderPage};
+use agora_proto::v1::customer::{self, LineState, ListPurchases, OrderPage, PurchaseCursor};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -133,8 +132,8 @@ impl From<customer::Purchase> for PurchaseMade {
     }
 }
 
-impl From<orders::Order> for Purchase {
-    fn from(order: orders::Order) -> Self {
+impl From<customer::Order> for Purchase {
+    fn from(order: customer::Order) -> Self {
         let purchase = order.purchase.unwrap_or_default();
         let at = rfc3339(purchase.at_ms);
         let PurchaseMade { purchase_id, mut lines, total } = purchase.into();
@@ -217,15 +216,15 @@ pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Jso
 
 async fn read_page(context: &Context, query: ListPurchases) -> Result<OrderPage, Failure> {
     let (databases, deadline) = (&context.databases, context.deadline);
-    match databases.query_orders(deadline, orders::query::Body::ListOrders(query.clone())).await {
-        Err(failure) if failure.is_unknown_call() => {}
-        page => return expected!(orders::OrderPage, page?),
+    match databases.query_customer(deadline, customer::query::Body::ListOrders(query.clone())).await {
+        Err(Failure::UnknownCall(_)) => {}
+        page => return expected!(customer::OrderPage, page?),
     }
     let page = databases.query_customer(deadline, customer::query::Body::ListPurchases(query)).await?;
     let customer::PurchasePage { purchases, next, items_purchased } =
         expected!(customer::PurchasePage, page)?;
     let paid = |it: customer::Purchase| {
-        message!(orders::Order { lines: vec![LineState::default(); it.lines.len()], purchase: Some(it) })
+        message!(customer::Order { lines: vec![LineState::default(); it.lines.len()], purchase: Some(it) })
     };
     Ok(message!(OrderPage { orders: purchases.into_iter().map(paid).collect(), next, items_purchased }))
 }

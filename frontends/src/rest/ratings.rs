@@ -1,8 +1,8 @@
 //! `GET /rating` and `GET /sellers/{id}/rating`.
 
 use agora_proto::common::Role;
-use agora_proto::customer::{self, GetAccount};
-use agora_proto::product::{self, GetSellerRating};
+use agora_proto::v1::customer::{self, GetAccount};
+use agora_proto::v1::product::{self, GetSellerRating};
 use axum::Json;
 use serde::Serialize;
 use utoipa::ToSchema;

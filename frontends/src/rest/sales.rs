@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
-use agora_proto::customer::{self, SaleCursor};
 use agora_proto::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use agora_proto::product_extension::Details;
-use agora_proto::{message, orders};
+use agora_proto::message;
+use agora_proto::v1::customer::{self, SaleCursor};
+use agora_proto::v1::product::Details;
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -66,7 +66,7 @@ pub struct SalePage {
 
 impl Sale {
     fn new(
-        orders::Sale { sale, ship_to, state, .. }: orders::Sale,
+        customer::SoldLine { sale, ship_to, state, .. }: customer::SoldLine,
         details: &HashMap<ItemId, Details>,
     ) -> Self {
         let (sale, state) = (sale.unwrap_or_default(), state.unwrap_or_default());
@@ -138,7 +138,7 @@ pub async fn list_sales(
 }
 
 /// Best effort, so that listing sales needs only the customer database.
-async fn details_of(context: &Context, sales: &[orders::Sale]) -> HashMap<ItemId, Details> {
+async fn details_of(context: &Context, sales: &[customer::SoldLine]) -> HashMap<ItemId, Details> {
     let ids: BTreeSet<_> = sales.iter().filter_map(|it| it.sale.as_ref()?.line.as_ref()?.item).collect();
     if ids.is_empty() {
         return HashMap::new();
@@ -153,19 +153,20 @@ async fn read_page(
     context: &Context,
     page: customer::ListSales,
     status: Option<i32>,
-) -> Result<orders::SalePage, Failure> {
+) -> Result<customer::SoldLinePage, Failure> {
     let (databases, deadline) = (&context.databases, context.deadline);
-    let query = orders::query::Body::ListSales(message!(orders::ListSales { page: Some(page), status }));
-    match databases.query_orders(deadline, query).await {
-        Err(failure) if failure.is_unknown_call() => {}
-        page => return expected!(orders::SalePage, page?),
+    let query =
+        customer::query::Body::ListSoldLines(message!(customer::ListSoldLines { page: Some(page), status }));
+    match databases.query_customer(deadline, query).await {
+        Err(Failure::UnknownCall(_)) => {}
+        page => return expected!(customer::SoldLinePage, page?),
     }
     // While a node lacks the call, every line is paid.
     if status.is_some_and(|status| status != LineStatus::Paid.to_wire()) {
-        return Ok(orders::SalePage::default());
+        return Ok(customer::SoldLinePage::default());
     }
     let page = databases.query_customer(deadline, customer::query::Body::ListSales(page)).await?;
     let customer::SalePage { sales, next } = expected!(customer::SalePage, page)?;
-    let sales = sales.into_iter().map(|sale| message!(orders::Sale { sale: Some(sale) })).collect();
-    Ok(message!(orders::SalePage { sales, next }))
+    let sales = sales.into_iter().map(|sale| message!(customer::SoldLine { sale: Some(sale) })).collect();
+    Ok(message!(customer::SoldLinePage { sales, next }))
 }

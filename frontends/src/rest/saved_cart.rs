@@ -1,7 +1,6 @@
 //! `/saved-cart`: the session's cart, kept for the buyer's next logins.
 
-use agora_proto::customer::{GetCart, SaveCart, command};
-use agora_proto::orders::query;
+use agora_proto::v1::customer::{GetCart, SaveCart, command, query};
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -87,8 +86,8 @@ pub async fn show(
         no_query?;
         let query = query::Body::GetSavedCart(GetCart { token_hash: token.hash() });
         Ok::<_, Problem>(expected!(
-            orders::Cart,
-            context.databases.query_orders(context.deadline, query).await?
+            customer::Cart,
+            context.databases.query_customer(context.deadline, query).await?
         )?)
     };
     let cart = context.in_session(&token, cart).await?;

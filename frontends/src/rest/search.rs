@@ -1,24 +1,28 @@
 //! Search by text, category and keywords, and lookup of one item.
 
-mod visitor;
+use std::sync::Arc;
 
-use agora_proto::common::{Code, ItemId};
+use agora_proto::common::{Code, ItemId, Role};
 use agora_proto::keyword::folded;
 use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use agora_proto::product::{Search, SearchCursor, TextSearch, query};
-use agora_proto::product_extension::{self as extension, PriceCursor, Sort, search::Search as Kind};
+use agora_proto::v1::product::{
+    DescribedItem, PriceCursor, Search, SearchCursor, Sort, SortedSearch, TextSearch, query,
+    sorted_search::Search as Kind,
+};
 use agora_proto::{Cents, message};
 use axum::Json;
+use axum::extract::FromRequestParts;
+use axum::http::{header, request::Parts};
 use serde::{Deserialize, Deserializer};
 
-use crate::app::Context;
+use crate::app::{App, Context};
+use crate::auth::token::Token;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::cursor::{self, Listing, Position};
 use crate::rest::items::lookup;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery, number, single, string};
 use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
-pub use visitor::Visitor;
 
 /// The database bounds each scan of a text search. An empty page is continued up to this many times.
 const SCANS_MAX: usize = 32;
@@ -117,7 +121,7 @@ impl Request {
         }
     }
 
-    fn query(&self, position: Option<Position>) -> Result<extension::query::Body, Problem> {
+    fn query(&self, position: Option<Position>) -> Result<query::Body, Problem> {
         let (mut search, mut after) = (self.search.clone(), None);
         match position {
             Some((matched, created)) if self.sort == Sort::Relevance => {
@@ -132,11 +136,7 @@ impl Request {
             Some(text) => Kind::Text(TextSearch { search: Some(search), ..text }),
             None => Kind::Keywords(search),
         });
-        Ok(extension::query::Body::Search(message!(extension::Search {
-            search,
-            sort: self.sort.into(),
-            after
-        })))
+        Ok(query::Body::SortedSearch(message!(SortedSearch { search, sort: self.sort.into(), after })))
     }
 }
 
@@ -199,12 +199,42 @@ pub async fn show(
 }
 
 /// Returns the item if it is on sale.
-pub async fn item(context: &Context, id: ItemId) -> Result<Option<extension::Item>, Problem> {
+pub async fn item(context: &Context, id: ItemId) -> Result<Option<DescribedItem>, Problem> {
     Ok(lookup::by_ids(&context.databases, context.deadline, vec![id]).await?.pop())
 }
 
 pub fn not_on_sale(id: ItemId) -> Problem {
     Problem::new(Code::ItemNotFound, format!("no item {id} is on sale"))
+}
+
+/// The caller of a read that a public catalog serves without a session. It is anonymous only on a buyer frontend with
+/// `public_catalog`, and only without an `Authorization` header.
+pub struct Visitor(Option<Token>);
+
+impl FromRequestParts<Arc<App>> for Visitor {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
+        let is_public = app.role == Role::Buyer && app.shop.public_catalog;
+        if is_public && !parts.headers.contains_key(header::AUTHORIZATION) {
+            return Ok(Visitor(None));
+        }
+        Token::from_request_parts(parts, app).await.map(Some).map(Visitor)
+    }
+}
+
+impl Visitor {
+    /// Runs `read` while the session, if any, is checked. An authentication error takes precedence.
+    pub async fn read<T>(
+        &self,
+        context: &Context,
+        read: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        match &self.0 {
+            Some(token) => context.user_and(token, read).await.map(|(_, answer)| answer),
+            None => read.await,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use agora_db_client::CallError;
 use agora_proto::common::{Code, Role};
-use agora_proto::customer::{
+use agora_proto::limits::{SESSION_IDLE, USERNAME_CHARS};
+use agora_proto::v1::customer::{
     Challenge, CloseSession, Credentials, GetCredentials, LogIn, OpenSession, command, query, response,
 };
-use agora_proto::limits::{SESSION_IDLE, USERNAME_CHARS};
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -183,7 +183,7 @@ fn token_of(response: response::Body, secret: [u8; 16]) -> Result<(Token, u64), 
 async fn login_challenge(context: &Context, username: &str) -> Result<Challenge, Problem> {
     match challenge(context, username, 0).await {
         Err(Failure::Refused(refusal)) if refusal.code() == Code::Unavailable => {}
-        Err(Failure::Call(CallError::Malformed(_))) => {}
+        Err(Failure::UnknownCall(_) | Failure::Call(CallError::Malformed(_))) => {}
         answer => return Ok(answer?),
     }
     Ok(Challenge { attempt: None, credentials: credentials(&context.renew_deadline(), username).await? })

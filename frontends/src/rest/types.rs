@@ -3,8 +3,7 @@
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::KEYWORD_CHARS;
-use agora_proto::product::Condition;
-use agora_proto::product_extension::{self, Details};
+use agora_proto::v1::product::{self, Condition, Details};
 use serde::Serialize;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
@@ -71,8 +70,8 @@ pub struct Item {
     pub category_name: String,
 }
 
-impl From<product_extension::Item> for Item {
-    fn from(described: product_extension::Item) -> Self {
+impl From<product::DescribedItem> for Item {
+    fn from(described: product::DescribedItem) -> Self {
         let item = described.item.unwrap_or_default();
         let Details { sku, title, description, tags, image_url, .. } = described.details.unwrap_or_default();
         let id = item.id.unwrap_or_default();

@@ -31,7 +31,7 @@ use crate::auth::token::{Token, bearer};
 use crate::connections::Peer;
 use crate::limits::rate::Client;
 use crate::problem::{PROBLEM_JSON, Problem, RETRY_AFTER};
-use crate::server::deadline::interrupted;
+use crate::server::observe::interrupted;
 use crate::server::observe::{self, AccessLog};
 
 /// Always limited by address, or a password guesser could send a different token with each guess.
@@ -181,7 +181,8 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
-    use agora_process::{Admission, standard_cluster};
+    use agora_process::Admission;
+    use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
     use axum::Router;
     use axum::routing::get;
@@ -195,7 +196,7 @@ mod tests {
 
     /// A frontend that never connects to its databases.
     fn app(admission: Admission) -> Arc<App> {
-        let mut cluster = standard_cluster("nowhere".into(), || ([127, 0, 0, 1], 1).into());
+        let mut cluster = ClusterConfig::standard("nowhere".into(), || ([127, 0, 0, 1], 1).into());
         cluster.admission = admission;
         App::new(Role::Buyer, &cluster, None).unwrap()
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_proto::common::Role;
-use agora_proto::customer::{self, GetAccount};
-use agora_proto::product::{self, GetSellerRating};
+use agora_proto::v1::customer::{self, GetAccount};
+use agora_proto::v1::product::{self, GetSellerRating};
 use axum::Json;
 use axum::extract::State;
 use serde::Serialize;

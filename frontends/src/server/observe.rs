@@ -5,7 +5,7 @@
 use std::any::Any;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agora_telemetry::{Span, TRACEPARENT};
 use axum::extract::{MatchedPath, Request, State};
@@ -16,9 +16,12 @@ use futures::FutureExt;
 use tracing::Instrument;
 use uuid::{Builder, Uuid};
 
+use crate::app::{Arrival, REQUEST_TIMEOUT};
 use crate::connections::Peer;
 use crate::problem::Problem;
-use crate::server::deadline::with_deadline;
+
+/// Extra time for a handler to report its own timeout.
+const GRACE: Duration = Duration::from_millis(500);
 
 const REQUESTS: &str = "agora_frontend_requests_total";
 const SECONDS: &str = "agora_frontend_request_seconds";
@@ -131,6 +134,22 @@ fn panicked(panic: Box<dyn Any + Send + 'static>) -> Response {
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default();
     tracing::error!(panic = text, "an operation panicked");
     Problem::internal().into_response()
+}
+
+/// Enforces the hard deadline. Requests that are exempt from admission control have none.
+async fn with_deadline(request: Request, next: Next) -> Response {
+    let Some(Arrival(at)) = request.extensions().get().copied() else { return next.run(request).await };
+    let is_read_only = request.method().is_safe();
+    match tokio::time::timeout_at((at + REQUEST_TIMEOUT + GRACE).into(), next.run(request)).await {
+        Ok(response) => response,
+        Err(_) => interrupted(is_read_only, "the request took too long"),
+    }
+}
+
+/// The response for a request that was cut off. A mutation may have taken effect.
+pub fn interrupted(is_read_only: bool, why: &str) -> Response {
+    let problem = if is_read_only { Problem::unavailable(why) } else { Problem::outcome_unknown() };
+    problem.into_response()
 }
 
 #[cfg(test)]

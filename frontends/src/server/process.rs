@@ -4,12 +4,12 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use agora_net::HostPort;
-use agora_process::{
-    ClusterFile, Role as ProcessRole, Server, connections_possible, run_program, shutdown_signal,
-};
+use agora_db_client::Database;
+use agora_db_client::internal::{Customer, last_backup};
+use agora_process::internal::{ClusterConfig, bind_server};
+use agora_process::{Role as ProcessRole, connections_possible, run_program, shutdown_signal};
 use agora_proto::common::Role;
 use anyhow::Context;
 use clap::Parser;
@@ -21,7 +21,7 @@ use crate::app::App;
 use crate::connections::{Connections, HttpService, Timeouts};
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
-use crate::server::{backup_metric, routes};
+use crate::server::routes;
 use crate::{purchase, tcp, web, withdrawals};
 
 const CONNECTIONS_MAX: usize = 8_192;
@@ -30,6 +30,7 @@ const CONNECTIONS_MAX: usize = 8_192;
 const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
 /// How long graceful shutdown waits for requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
+const BACKUP_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A frontend of an Agora cluster: serves buyers, or sellers, over REST. It is stateless, so any number can run.
 ///
@@ -51,7 +52,7 @@ pub fn run(role: Role, args: Vec<OsString>) -> ExitCode {
 }
 
 fn start(role: Role, arguments: &Arguments) -> anyhow::Result<()> {
-    let cluster = ClusterFile::read(&arguments.config)?;
+    let cluster = ClusterConfig::read(&arguments.config)?;
     let (runtime, overflow) = (agora_process::runtime()?, agora_process::crowd_runtime()?);
     let served = runtime.block_on(serve(role, arguments, &cluster, overflow.handle()));
     // Don't wait for password hashes in progress.
@@ -63,21 +64,21 @@ fn start(role: Role, arguments: &Arguments) -> anyhow::Result<()> {
 async fn serve(
     role: Role,
     arguments: &Arguments,
-    cluster: &ClusterFile,
+    cluster: &ClusterConfig,
     overflow: &Handle,
 ) -> anyhow::Result<()> {
     let process = if role == Role::Buyer { ProcessRole::Buyer } else { ProcessRole::Seller };
-    let address = HostPort::from(cluster.find(process, &arguments.name)?.1);
+    let (_, endpoint) = cluster.find(process, &arguments.name)?;
     let stop = shutdown_signal().context("can't listen for signals")?;
-    let Some(server) = stop.run_until_cancelled(Server::bind(cluster, process, &arguments.name)).await else {
+    let Some(server) = stop.run_until_cancelled(bind_server(cluster, process, &arguments.name)).await else {
         return Ok(());
     };
     let server = server?;
     let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
         .secured(server.acceptor)
         .behind(&cluster.http.trusted_proxies);
-    let framed = match cluster.tcp.get(&arguments.name) {
-        Some(address) => Some(connections.also_on(address.host_port().listen().await?)),
+    let framed = match &endpoint.tcp {
+        Some(address) => Some(connections.also_on(address.listen().await?)),
         None => None,
     };
     let app = App::new(role, cluster, server.credentials.as_ref())?;
@@ -97,12 +98,12 @@ async fn serve(
     let router = routes::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
-    tokio::spawn(backup_metric::run(app.databases.customer.clone()).boxed());
+    tokio::spawn(publish_last_backup(app.databases.customer.clone()).boxed());
     tokio::spawn(app.payments.clone().follow_members().boxed());
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()).boxed());
     }
-    tracing::info!(name = arguments.name, %address, "serving");
+    tracing::info!(name = arguments.name, address = %endpoint.address, "serving");
     let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());
     let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
     let service = CrossOrigin::new(service, &cluster.http.cors_origins, origins.siblings());
@@ -120,4 +121,15 @@ async fn serve(
     }
     tracing::info!("stopped");
     Ok(())
+}
+
+/// The date of the last backup is replicated state, because `backup` exits before it can be scraped.
+async fn publish_last_backup(customer: Database<Customer>) {
+    loop {
+        tokio::time::sleep(BACKUP_POLL_INTERVAL).await;
+        match last_backup(&customer, Instant::now() + BACKUP_POLL_INTERVAL).await {
+            Ok(Ok(date)) => metrics::gauge!("agora_last_backup_timestamp_seconds").set(date),
+            failure => tracing::debug!(?failure, "can't read the date of the last backup"),
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! The frontends' origins, as a browser spells them.
 
-use agora_process::{ClusterFile, Endpoint};
+use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::common::Role;
 use axum::http::{HeaderMap, header};
 
@@ -21,7 +21,7 @@ pub struct Site {
 pub struct Origins([Site; LOOPBACK.len()]);
 
 impl Origins {
-    pub fn new(cluster: &ClusterFile, role: Role) -> Self {
+    pub fn new(cluster: &ClusterConfig, role: Role) -> Self {
         let (own, other) = if role == Role::Buyer {
             (&cluster.buyer, &cluster.seller)
         } else {
@@ -30,7 +30,7 @@ impl Origins {
         let default_port = if cluster.tls.is_some() { ":443" } else { ":80" };
         Origins(LOOPBACK.map(|spelling| {
             let origin = |frontend: &Endpoint| {
-                let (url, host) = (cluster.url(frontend.address), frontend.host_port().host());
+                let (url, host) = (cluster.url(&frontend.address), frontend.address.host());
                 let url = url.strip_suffix(default_port).unwrap_or(&url);
                 if LOOPBACK.contains(&host.as_str()) { url.replace(&host, spelling) } else { url.to_owned() }
             };
@@ -71,9 +71,9 @@ mod tests {
 
     #[test]
     fn only_direct_visitors_learn_the_siblings_and_in_their_own_spelling() {
-        let mut cluster = agora_process::standard_cluster("data".into(), || ([127, 0, 0, 1], 1).into());
+        let mut cluster = ClusterConfig::standard("data".into(), || ([127, 0, 0, 1], 1).into());
         for (frontend, address) in cluster.buyer.iter_mut().zip(["a.example:80", "[::1]:2", "localhost:3"]) {
-            frontend.address = address.parse::<agora_net::HostPort>().unwrap().intern().unwrap();
+            frontend.address = address.parse().unwrap();
         }
         let sources = |headers: &[(&str, &str)]| {
             let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));

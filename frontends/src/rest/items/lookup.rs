@@ -1,11 +1,12 @@
-//! Reads of items with their details. A node of an earlier release has none, and gets the released query.
+//! Reads of items with their details. A node that does not know these queries has none, and gets a plain one.
 
 use std::time::Instant;
 
 use agora_proto::common::ItemId;
 use agora_proto::message;
-use agora_proto::product::{self, GetItems, query::Body as Released};
-use agora_proto::product_extension::{Item, ItemPage, Search, Sort, query::Body as Query, search};
+use agora_proto::v1::product::{
+    self, DescribedItem, DescribedItemPage, GetItems, Sort, SortedSearch, query::Body as Query, sorted_search,
+};
 
 use crate::databases::{Databases, Failure, expected};
 
@@ -14,36 +15,42 @@ pub async fn by_ids(
     databases: &Databases,
     deadline: Instant,
     ids: Vec<ItemId>,
-) -> Result<Vec<Item>, Failure> {
-    Ok(page(databases, deadline, &Query::GetItems(GetItems { ids })).await?.items)
+) -> Result<Vec<DescribedItem>, Failure> {
+    Ok(page(databases, deadline, &Query::GetDescribedItems(GetItems { ids })).await?.items)
 }
 
-pub async fn page(databases: &Databases, deadline: Instant, query: &Query) -> Result<ItemPage, Failure> {
-    let released = match databases.query_items(deadline, query.clone()).await {
-        Err(failure) if failure.is_unknown_call() => released(query).ok_or(failure)?,
-        answer => return expected!(product_extension::ItemPage, answer?),
+pub async fn page(
+    databases: &Databases,
+    deadline: Instant,
+    query: &Query,
+) -> Result<DescribedItemPage, Failure> {
+    let plain = match databases.query_product(deadline, query.clone()).await {
+        Err(failure @ Failure::UnknownCall(_)) => plain(query).ok_or(failure)?,
+        answer => return expected!(product::DescribedItemPage, answer?),
     };
     let product::ItemPage { items, next_search, next_item } =
-        match databases.query_product(deadline, released).await? {
+        match databases.query_product(deadline, plain).await? {
             product::response::Body::Items(found) => {
                 product::ItemPage { items: found.items, ..Default::default() }
             }
             answer => expected!(product::ItemPage, answer)?,
         };
-    let items = items.into_iter().map(|item| message!(Item { item: Some(item) })).collect();
-    Ok(message!(ItemPage { items, next_search, next_item }))
+    let items = items.into_iter().map(|item| message!(DescribedItem { item: Some(item) })).collect();
+    Ok(message!(DescribedItemPage { items, next_search, next_item }))
 }
 
 /// `None` for a search by price.
-fn released(query: &Query) -> Option<Released> {
+fn plain(query: &Query) -> Option<Query> {
     match query.clone() {
-        Query::GetItems(get) => Some(Released::GetItems(get)),
-        Query::ListItemsOfSeller(list) => Some(Released::ListItemsOfSeller(list)),
-        Query::Search(Search { search, sort, .. }) if sort == i32::from(Sort::Relevance) => match search? {
-            search::Search::Keywords(search) => Some(Released::Search(search)),
-            search::Search::Text(search) => Some(Released::TextSearch(search)),
-            _ => None,
-        },
+        Query::GetDescribedItems(get) => Some(Query::GetItems(get)),
+        Query::ListDescribedItems(list) => Some(Query::ListItemsOfSeller(list)),
+        Query::SortedSearch(SortedSearch { search, sort, .. }) if sort == i32::from(Sort::Relevance) => {
+            match search? {
+                sorted_search::Search::Keywords(search) => Some(Query::Search(search)),
+                sorted_search::Search::Text(search) => Some(Query::TextSearch(search)),
+                _ => None,
+            }
+        }
         _ => None,
     }
 }
@@ -53,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_by_price_has_no_released_form() {
-        let search = Some(search::Search::Keywords(product::Search::default()));
+    fn a_search_by_price_has_no_plain_form() {
+        let search = Some(sorted_search::Search::Keywords(product::Search::default()));
         let sorted = |sort: Sort| {
-            released(&Query::Search(message!(Search { search: search.clone(), sort: sort.into() })))
+            plain(&Query::SortedSearch(message!(SortedSearch { search: search.clone(), sort: sort.into() })))
         };
-        assert_eq!(sorted(Sort::Relevance), Some(Released::Search(product::Search::default())));
+        assert_eq!(sorted(Sort::Relevance), Some(Query::Search(product::Search::default())));
         assert_eq!(sorted(Sort::PriceAscending), None);
     }
 }

@@ -1,15 +1,17 @@
 //! The bodies that register and edit an item, and their commands.
 //!
-//! A request without details keeps the command and the fingerprint of earlier releases. It therefore works at any
-//! cluster version, and its retry is recognized by a frontend of any release.
+//! A request without details has a command and a fingerprint of its own. It therefore works at any cluster version, and
+//! every frontend recognizes its retry during an upgrade.
 
 use agora_proto::common::ItemId;
 use agora_proto::limits::{
     CATEGORY_MAX, CATEGORY_NAME_CHARS, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS, SKU_CHARS,
     TITLE_CHARS,
 };
-use agora_proto::product::{ChangePrice, Condition, EditItem, KeywordList, RegisterItem, command};
-use agora_proto::product_extension::{self as extension, Details};
+use agora_proto::v1::product::{
+    ChangePrice, Condition, Details, EditDescribedItem, EditItem, KeywordList, RegisterDescribedItem,
+    RegisterItem, command::Body as Command,
+};
 use agora_proto::{Cents, key_hash, message};
 use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
@@ -22,17 +24,11 @@ use crate::problem::Problem;
 use crate::rest::fields;
 use crate::rest::types::{CONDITIONS, Keyword};
 
-pub enum Command {
-    Released(command::Body),
-    WithDetails(extension::command::Body),
-}
-
-impl Command {
-    fn with_details(key: &IdempotencyKey, seller: &User, body: extension::command::Body) -> (Keyed, Self) {
-        let mut request = Vec::new();
-        body.encode(&mut request);
-        (key.idempotency(&seller.scope, &[b"item with details", &request]), Command::WithDetails(body))
-    }
+/// Keys a command whose fingerprint is the name of its operation and its own encoding.
+fn by_encoding(key: &IdempotencyKey, seller: &User, operation: &[u8], command: Command) -> (Keyed, Command) {
+    let mut request = Vec::new();
+    command.encode(&mut request);
+    (key.idempotency(&seller.scope, &[operation, &request]), command)
 }
 
 /// An item to be put on sale.
@@ -106,9 +102,9 @@ impl NewItem {
         let details = message!(Details { sku, title, description, tags, image_url });
         if details != Details::default() || !category_name.is_empty() {
             let (item, details) = (Some(item), Some(details));
-            let register =
-                message!(extension::RegisterItem { item, details, category_name, category_by_name });
-            return Ok(Command::with_details(key, seller, extension::command::Body::RegisterItem(register)));
+            let register = message!(RegisterDescribedItem { item, details, category_name, category_by_name });
+            let register = Command::RegisterDescribedItem(register);
+            return Ok(by_encoding(key, seller, b"item with details", register));
         }
         let keywords: Vec<&[u8]> = item.keywords.iter().map(String::as_bytes).collect();
         let request: [&[u8]; 7] = [
@@ -120,7 +116,7 @@ impl NewItem {
             &item.price_cents.to_be_bytes(),
             &item.quantity.to_be_bytes(),
         ];
-        Ok((key.idempotency(&seller.scope, &request), Command::Released(command::Body::RegisterItem(item))))
+        Ok((key.idempotency(&seller.scope, &request), Command::RegisterItem(item)))
     }
 }
 
@@ -206,10 +202,10 @@ impl ItemEdit {
         };
         let tags = self.tags.map(|words| KeywordList { words });
         let mut changes =
-            message!(extension::EditItem { sku, title, description, tags, image_url, category_name });
-        if changes != extension::EditItem::default() {
+            message!(EditDescribedItem { sku, title, description, tags, image_url, category_name });
+        if changes != EditDescribedItem::default() {
             changes.item = Some(edit);
-            return Ok(Command::with_details(key, seller, extension::command::Body::EditItem(changes)));
+            return Ok(by_encoding(key, seller, b"item with details", Command::EditDescribedItem(changes)));
         }
         // A price alone has its own command, which is cheaper and works at any cluster version.
         if let EditItem { price_cents, name: None, keywords: None, condition: None, .. } = edit {
@@ -218,23 +214,41 @@ impl ItemEdit {
             let (id, price_cents) = (id.to_string(), price_cents.ok_or_else(missing)?);
             let keyed =
                 key.idempotency(&seller.scope, &[b"change price", id.as_bytes(), &price_cents.to_be_bytes()]);
-            let change = command::Body::ChangePrice(ChangePrice { seller_id, item, price_cents });
-            return Ok((keyed, Command::Released(change)));
+            let change = Command::ChangePrice(ChangePrice { seller_id, item, price_cents });
+            return Ok((keyed, change));
         }
-        let (edit, mut request) = (command::Body::EditItem(edit), Vec::new());
-        edit.encode(&mut request);
-        Ok((key.idempotency(&seller.scope, &[b"edit item", &request]), Command::Released(edit)))
+        Ok(by_encoding(key, seller, b"edit item", Command::EditItem(edit)))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use agora_proto::common::Role;
+    use axum::extract::FromRequestParts;
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::idempotency::Scope;
 
     fn parse(name: &str, value: &Value) -> Result<ItemEdit, Problem> {
         fields::object(json!({name: value})).unwrap().parse()
+    }
+
+    /// The deduplication table stores them, and a retry may reach a frontend of another build.
+    #[tokio::test]
+    async fn the_fingerprints_of_edits_are_stable() {
+        let (mut request, ()) = axum::http::Request::new(()).into_parts();
+        let key = IdempotencyKey::from_request_parts(&mut request, &()).await.unwrap();
+        let seller = User { id: 7, scope: Scope::user(Role::Seller, 7) };
+        let cases: [(_, [&[u8]; 2]); 2] = [
+            ("name", [b"edit item", b"\x6a\x07\x08\x07\x12\x00\x1a\x01x"]),
+            ("sku", [b"item with details", b"\xca\x0c\x09\x0a\x04\x08\x07\x12\x00\x12\x01x"]),
+        ];
+        for (field, parts) in cases {
+            let (keyed, _) =
+                parse(field, &json!("x")).unwrap().command(&key, &seller, ItemId::default()).unwrap();
+            assert_eq!(keyed.hashes.fingerprint[..], key_hash(&parts), "{field}");
+        }
     }
 
     #[test]
