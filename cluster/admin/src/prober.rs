@@ -6,7 +6,8 @@ use std::error::Error;
 use std::io;
 use std::time::{Duration, Instant};
 
-use agora_db_client::{Customer, Database, Options, Schema};
+use agora_db_client::internal::{Customer, any_purchase};
+use agora_db_client::{Database, Options, Schema};
 use agora_net::{Credentials, Dialer, HostPort, Validity};
 use agora_process::internal::ClusterConfig;
 use agora_process::{ClusterFileError, Role, Tls};
@@ -344,7 +345,7 @@ impl Prober {
     #[doc(hidden)]
     pub async fn any_purchase(&self, config: &ClusterConfig, timeout: Duration) -> Option<String> {
         let customer = self.access.database::<Customer>(config, Role::Customer);
-        let purchase = customer.any_purchase(Instant::now() + timeout).await.ok()?.ok()??;
+        let purchase = any_purchase(&customer, Instant::now() + timeout).await.ok()?.ok()??;
         Some(Uuid::from_bytes(purchase).to_string())
     }
 

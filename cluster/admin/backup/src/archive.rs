@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_group::{catch_history_failure, temporary_history};
 use agora_machine::{History, Record, StateMachine};
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use agora_proto::snapshot::Records;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -223,10 +223,11 @@ impl Archive {
     ///
     /// # Errors
     /// It is unreadable or invalid.
-    pub fn config(&mut self) -> anyhow::Result<ClusterFile> {
+    #[doc(hidden)]
+    pub fn cluster_config(&mut self) -> anyhow::Result<ClusterConfig> {
         let mut read = || {
             ensure!(self.lengths[Section::Config as usize] <= CONFIG_BYTES_MAX, "it exceeds 1 MiB");
-            let config = ClusterFile::parse_toml(&io::read_to_string(self.section(Section::Config)?)?)?;
+            let config = ClusterConfig::parse_toml(&io::read_to_string(self.section(Section::Config)?)?)?;
             config.validate()?;
             Ok(config)
         };

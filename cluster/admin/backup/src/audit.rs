@@ -15,8 +15,8 @@ use std::fmt;
 use agora_group::catch_history_failure;
 use agora_proto::Cents;
 use agora_proto::common::Role;
-use agora_proto::customer::{Purchase, PurchaseState};
-use agora_proto::product::{Reservation, ReservationState};
+use agora_proto::v1::customer::{Purchase, PurchaseState};
+use agora_proto::v1::product::{Reservation, ReservationState};
 use serde::Serialize;
 
 use crate::books::Books;

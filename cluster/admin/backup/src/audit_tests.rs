@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agora_proto::common::{ItemId, Role};
-use agora_proto::customer::{Purchase, PurchaseLine, PurchaseState};
 use agora_proto::message;
-use agora_proto::orders::{Refund, RefundStep};
-use agora_proto::product::{Reservation, ReservationState, ReservedLine};
-use agora_proto::product_extension::ReturnLine;
+use agora_proto::v1::customer::{Purchase, PurchaseLine, PurchaseState, Refund, RefundStep};
+use agora_proto::v1::product::{Reservation, ReservationState, ReservedLine, ReturnLine};
 
 use crate::books::{Charge, Repayment, Rows};
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, ensure};
 
 use crate::archive::Archive;
@@ -16,7 +16,7 @@ use crate::transfer::{Destination, Progress, transfer};
 /// # Errors
 /// The file exists or can't be written, or a store stays unavailable for `timeout`.
 pub async fn backup(
-    cluster: &ClusterFile,
+    cluster: &ClusterConfig,
     path: &Path,
     timeout: Duration,
     progress: Progress<'_>,
@@ -38,7 +38,7 @@ pub async fn backup(
 /// Writing fails, a store stays unavailable for `timeout`, or a node fails during its transfer. What was written
 /// then has no valid checksum.
 pub async fn backup_to_stream(
-    cluster: &ClusterFile,
+    cluster: &ClusterConfig,
     stream: &File,
     timeout: Duration,
     progress: Progress<'_>,
@@ -50,7 +50,7 @@ pub async fn backup_to_stream(
 ///
 /// # Errors
 /// The file can't be written, or a store stays unavailable for `timeout`.
-pub async fn snapshot(cluster: &ClusterFile, timeout: Duration) -> anyhow::Result<Archive> {
+pub async fn snapshot(cluster: &ClusterConfig, timeout: Duration) -> anyhow::Result<Archive> {
     let failed = || format!("can't create a temporary file in {}", std::env::temp_dir().display());
     let file = tempfile::tempfile().with_context(failed)?;
     transfer(cluster, &file, Destination::Temporary, timeout, &|_, _| {}).await?;

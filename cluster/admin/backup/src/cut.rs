@@ -13,11 +13,12 @@
 
 use std::time::{Duration, Instant};
 
+use agora_admin::internal::ledger_refusal;
 use agora_admin::{Access, Prober};
 use agora_db_node::service::HOLD_MAX;
-use agora_frontends::ledger_dump;
-use agora_process::{ClusterFile, Role};
-use agora_proto::WITNESS_HEADER;
+use agora_ledger::internal::SNAPSHOT_PATH;
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{Drained, HoldRequest, SnapshotPart, Transfer};
 use agora_proto::snapshot::Records;
@@ -25,7 +26,6 @@ use anyhow::{Context, anyhow, bail, ensure};
 use futures::channel::mpsc;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
-use reqwest::StatusCode;
 use tokio::time::timeout;
 use tonic::Streaming;
 
@@ -52,7 +52,7 @@ pub(crate) struct Coordinator {
 }
 
 impl Coordinator {
-    pub(crate) async fn attempt(&mut self, cluster: &ClusterFile, access: &Access) -> anyhow::Result<Cut> {
+    pub(crate) async fn attempt(&mut self, cluster: &ClusterConfig, access: &Access) -> anyhow::Result<Cut> {
         // Connect first: no client should wait for a handshake, or for a store that is down.
         let http = access.http(Role::Financial);
         let [customer, product] = [Role::Customer, Role::Product].map(|role| access.dialer(role));
@@ -64,7 +64,7 @@ impl Coordinator {
         let customer = customer.context("the customer database is unavailable")?;
         let product = product.context("the product database is unavailable")?;
         let (ledger, ledger_refusal) = financial?;
-        let ledger = http.get(ledger + ledger_dump::PATH);
+        let ledger = http.get(ledger + SNAPSHOT_PATH);
 
         let (started, duration) = (Instant::now(), self.hold_duration());
         let holds = join_all(product.all().map(|node| hold(node, duration))).await;
@@ -111,12 +111,13 @@ async fn pin(
 /// one that does not know it, with its refusal.
 async fn find_ledger(
     http: &reqwest::Client,
-    cluster: &ClusterFile,
+    cluster: &ClusterConfig,
 ) -> anyhow::Result<(String, Option<String>)> {
-    let witness = Prober::of(cluster)?.witness(cluster, PROBE_TIMEOUT).await;
-    let urls = cluster.endpoints(Role::Financial).into_iter().map(|member| cluster.url(member.address));
-    let mut probes: FuturesUnordered<_> =
-        urls.map(|url| probe_ledger(http, url, witness.as_deref())).collect();
+    let witness = Prober::for_cluster(cluster)?.any_purchase(cluster, PROBE_TIMEOUT).await;
+    let witness = witness.as_deref();
+    let probe = |url: String| async move { ledger_refusal(http, &url, witness).await.map(|why| (url, why)) };
+    let urls = cluster.endpoints(Role::Financial).iter().map(|member| cluster.url(&member.address));
+    let mut probes: FuturesUnordered<_> = urls.map(probe).collect();
     let mut found = Err(anyhow!("the financial service has no members"));
     while let Some(probed) = probes.next().await {
         match probed {
@@ -125,23 +126,6 @@ async fn find_ledger(
         }
     }
     found
-}
-
-async fn probe_ledger(
-    http: &reqwest::Client,
-    url: String,
-    witness: Option<&str>,
-) -> reqwest::Result<(String, Option<String>)> {
-    let mut request = http.get(format!("{url}/ledger")).timeout(PROBE_TIMEOUT);
-    if let Some(witness) = witness {
-        request = request.header(WITNESS_HEADER, witness);
-    }
-    let response = request.send().await?;
-    if response.status() == StatusCode::CONFLICT {
-        return Ok((url, Some(response.text().await?.trim().to_owned())));
-    }
-    // Reading the body returns the connection to the pool.
-    response.error_for_status()?.bytes().await.map(|_| (url, None))
 }
 
 fn unavailable(error: reqwest::Error) -> anyhow::Error {

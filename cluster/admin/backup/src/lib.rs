@@ -13,6 +13,7 @@ mod audit;
 #[cfg(test)]
 mod audit_tests;
 mod books;
+mod compat;
 mod create;
 mod cut;
 mod export;
@@ -25,8 +26,15 @@ mod transfer;
 pub use archive::{Archive, Section};
 pub use audit::{Audit, Mismatch, MismatchKind};
 pub use books::Books;
-pub use create::{backup, backup_to_stream, snapshot};
+pub use compat::{backup, backup_to_stream, restore, snapshot};
 pub use export::{Format, Table, export};
 pub use rebuild::{LedgerSchema, Rebuilt};
-pub use restore::{check_target, restore};
+pub use restore::check_target;
 pub use transfer::Progress;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::create::{backup, backup_to_stream, snapshot};
+    pub use crate::restore::restore;
+}

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use agora_admin::internal::reported_members;
 use agora_net::{Dialer, HostPort};
-use agora_process::{DATABASE_NODES_MAX, Endpoint};
+use agora_process::DATABASE_NODES_MAX;
+use agora_process::internal::Endpoint;
+use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
-use agora_proto::admin::diagnostics_client::DiagnosticsClient;
-use agora_proto::admin::{BarrierRequest, InspectRequest};
-use agora_proto::database::StatusRequest;
-use agora_proto::database::database_client::DatabaseClient;
-use agora_proto::database::status_reply::Group;
 use anyhow::{Context, anyhow, bail};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -58,26 +56,6 @@ impl Node {
         let position = self.admin().barrier(self.identity.clone()).await;
         Ok(position.map_err(|status| failed(self.name(), &status))?.get_ref().applied)
     }
-
-    /// The members that this node knows of.
-    async fn members(&self) -> Option<impl Iterator<Item = (String, HostPort)> + use<>> {
-        let mut client = DatabaseClient::new(self.channel.clone());
-        let status = timeout(PROBE_TIMEOUT, client.status(StatusRequest::default())).await.ok()?.ok()?;
-        let members = match status.into_inner().group? {
-            Group::Raft(raft) => raft.members,
-            Group::Broadcast(_) => {
-                let mut client = DiagnosticsClient::new(self.channel.clone());
-                timeout(PROBE_TIMEOUT, client.inspect(InspectRequest {}))
-                    .await
-                    .ok()?
-                    .ok()?
-                    .into_inner()
-                    .members
-            }
-        };
-        let members = members.into_iter().take(DATABASE_NODES_MAX);
-        Some(members.filter_map(|member| Some((member.name, member.address.parse().ok()?))))
-    }
 }
 
 pub(crate) fn failed(node: &str, status: &Status) -> anyhow::Error {
@@ -96,12 +74,14 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     pub(crate) async fn find(dialer: &Dialer, cluster: &str, listed: &[Endpoint]) -> anyhow::Result<Nodes> {
-        let listed: Vec<_> = listed.iter().map(|node| (node.name.clone(), node.host_port())).collect();
-        let mut nodes = Nodes::probe(dialer, cluster, &listed).await?;
+        let mut nodes = Nodes::probe(dialer, cluster, listed).await?;
         // A member added since the cluster file was written takes commands too, and so has to be held.
-        let members = nodes.fastest.members().await.into_iter().flatten();
-        let added: Vec<_> =
-            members.filter(|(name, _)| listed.iter().all(|(other, _)| other != name)).collect();
+        let members = reported_members(nodes.fastest.channel.clone(), PROBE_TIMEOUT).await;
+        let members = members.into_iter().flatten().take(DATABASE_NODES_MAX);
+        let added: Vec<_> = members
+            .filter(|member| listed.iter().all(|node| node.name != member.name))
+            .filter_map(|member| Some(Endpoint::new(member.name, member.address.parse().ok()?)))
+            .collect();
         if let Ok(added) = Nodes::probe(dialer, cluster, &added).await {
             nodes.others.push(added.fastest);
             nodes.others.extend(added.others);
@@ -109,10 +89,10 @@ impl Nodes {
         Ok(nodes)
     }
 
-    async fn probe(dialer: &Dialer, cluster: &str, nodes: &[(String, HostPort)]) -> anyhow::Result<Nodes> {
+    async fn probe(dialer: &Dialer, cluster: &str, nodes: &[Endpoint]) -> anyhow::Result<Nodes> {
         let started = Instant::now();
         let mut probes: FuturesUnordered<_> =
-            nodes.iter().map(|(name, address)| Node::probe(dialer, cluster, name, address)).collect();
+            nodes.iter().map(|node| Node::probe(dialer, cluster, &node.name, &node.address)).collect();
         let mut failures = Vec::new();
         let fastest = loop {
             match probes.next().await {

@@ -6,11 +6,10 @@ use agora_db_client::{Commands, Database, Schema};
 use agora_group::catch_history_failure;
 use agora_ledger::call::{self, IMPORTED_MAX};
 use agora_proto::common::Refusal;
-use agora_proto::customer::{Purchase, PurchaseState};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
-use agora_proto::orders::RefundStep;
-use agora_proto::product::ReservationState;
+use agora_proto::v1::customer::{Purchase, PurchaseState, RefundStep};
+use agora_proto::v1::product::ReservationState;
 use anyhow::bail;
 use tokio::runtime::Handle;
 

@@ -5,10 +5,11 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use agora_admin::write_file;
-use agora_db_node::restore::{restore_customer, restore_product};
-use agora_frontends::ledger_dump;
-use agora_process::{ClusterFile, RESTORE_STAGING};
+use agora_admin::internal::write_file;
+use agora_db_node::internal::{restore_customer, restore_ledger, restore_product};
+use agora_ledger::snapshot::postings;
+use agora_process::RESTORE_STAGING;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, ensure};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -22,21 +23,21 @@ use crate::create::sync_directory;
 /// The directory holds data, the archive can't be loaded, a disk fails, or `stop` is cancelled. Nothing is left behind.
 pub async fn restore(
     mut archive: Archive,
-    target: &ClusterFile,
+    target: &ClusterConfig,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     target.validate()?;
-    let target = ClusterFile { data: std::path::absolute(&target.data)?, ..target.clone() };
+    let target = ClusterConfig { data: std::path::absolute(&target.data)?, ..target.clone() };
     let (stop, runtime) = (stop.clone(), Handle::current());
     let restoring = tokio::task::spawn_blocking(move || {
         let failed = || format!("can't restore into {}", target.data.display());
         let staging = Staging::create(&target.data).with_context(failed)?;
-        let staged = ClusterFile { data: target.data.join(RESTORE_STAGING), ..target.clone() };
+        let staged = ClusterConfig { data: target.data.join(RESTORE_STAGING), ..target.clone() };
         archive.set_scratch(&staged.data);
         archive.stop = stop.clone();
         for section in [Section::Ledger, Section::Customer, Section::Product, Section::Config] {
             match section {
-                Section::Ledger => ledger_dump::restore(&staged, archive.section(section)?)
+                Section::Ledger => restore_ledger(&staged, &mut postings(archive.section(section)?))
                     .context("can't restore the ledger")?,
                 Section::Customer => runtime.block_on(restore_customer(&staged, archive.load(section)?))?,
                 Section::Product => runtime.block_on(restore_product(&staged, archive.load(section)?))?,

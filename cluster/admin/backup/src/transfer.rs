@@ -5,7 +5,7 @@ use std::io::{self, Seek};
 use std::time::{Duration, Instant};
 
 use agora_admin::Access;
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, bail};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
@@ -36,7 +36,7 @@ pub(crate) enum Destination {
 
 /// Returns the size of the archive.
 pub(crate) async fn transfer(
-    cluster: &ClusterFile,
+    cluster: &ClusterConfig,
     file: &File,
     destination: Destination,
     timeout: Duration,
@@ -68,8 +68,8 @@ pub(crate) async fn transfer(
     }
 }
 
-async fn take_cut(cluster: &ClusterFile, timeout: Duration) -> anyhow::Result<Cut> {
-    let access = Access::of(cluster)?;
+async fn take_cut(cluster: &ClusterConfig, timeout: Duration) -> anyhow::Result<Cut> {
+    let access = Access::for_cluster(cluster)?;
     let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_MIN).with_max_delay(BACKOFF_MAX);
     let mut pauses = backoff.with_jitter().without_max_times().build();
     let (started, mut coordinator) = (Instant::now(), Coordinator::default());

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use agora_proto::Cents;
-use agora_proto::orders::{Refund, RefundStep};
+use agora_proto::v1::customer::{Refund, RefundStep};
 
 use super::{Findings, Tally};
 use crate::books::{Books, refund_terms};
