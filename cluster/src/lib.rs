@@ -4,9 +4,11 @@
 //! therefore call [`dispatch`] first.
 
 mod cli;
-mod console;
 mod demo;
-mod dispatch;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
 
 pub use agora_admin::addresses::{STANDARD_BASE, standard};
 pub use agora_admin::{
@@ -19,7 +21,6 @@ pub use agora_launcher::{
 };
 pub use agora_workload::network;
 pub use cli::{command, run, run_matches};
-pub use dispatch::dispatch;
 
 /// Hot backup and restore.
 pub mod backup {
@@ -29,4 +30,37 @@ pub mod backup {
 /// The audit of a backup or a snapshot.
 pub mod books {
     pub use agora_backup::{Audit, Books, Mismatch, MismatchKind};
+}
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use agora_admin::internal::{ClusterStatus, ProcessStatus, compare, standard};
+    pub use agora_backup::internal::{backup, restore, snapshot};
+    pub use agora_launcher::internal::StartOptions;
+}
+
+/// Runs the server that `argv[0]` names, if any. The launcher re-executes itself under a server's name, so all
+/// processes are of the same build. A program that starts clusters must call it first in `main`:
+///
+/// ```no_run
+/// fn main() -> std::process::ExitCode {
+///     if let Some(code) = agora_cluster::dispatch() {
+///         return code;
+///     }
+///     std::process::ExitCode::SUCCESS
+/// }
+/// ```
+pub fn dispatch() -> Option<ExitCode> {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let called = Path::new(args.first()?).file_name()?.to_str()?.to_owned();
+    let main: fn(Vec<OsString>) -> ExitCode = match called.as_str() {
+        "db-node" => agora_db_node::main,
+        "buyer-frontend" => agora_frontends::buyer_main,
+        "seller-frontend" => agora_frontends::seller_main,
+        "financial-service" => agora_frontends::financial_main,
+        agora_launcher::internal::AUDIT_PROGRAM => cli::audit_main,
+        _ => return None,
+    };
+    Some(main(args))
 }

@@ -384,3 +384,17 @@ async fn an_alias_resumes_or_restarts_the_process_that_it_stopped() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_consoles_audit_works_in_a_program_that_is_not_the_clusters_executable() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut options = StartOptions::from_file(small_cluster(directory.path()));
+    (options.program, options.ready_within) = (Some(PROGRAM.into()), TIMEOUT);
+    let cluster = Cluster::start(options).await.unwrap();
+    let finding = agora_console::Launcher::audit(&cluster).await.unwrap();
+    assert_eq!((finding.passed, finding.detail.as_str()), (true, "0 purchases, 0 units sold"));
+    std::fs::remove_file(cluster.file().data.join("cluster.toml")).unwrap();
+    let error = agora_console::Launcher::audit(&cluster).await.unwrap_err().to_string();
+    assert!(error.starts_with("can't read the cluster file"), "{error}");
+    cluster.stop().await;
+}

@@ -1,18 +1,21 @@
-//! `disable-account` and `enable-account`.
+//! Who may log in: `disable-account`, `enable-account` and `rotate-jwt-key`.
 
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use agora_admin::out;
-use agora_db_client::{Customer, Product};
+use agora_admin::{out, time};
+use agora_db_client::internal::{Customer, Product, rotate_signing_key, set_disabled, signing_keys};
 use agora_process::Role;
 use agora_proto::common;
-use agora_proto::customer::{self, SetDisabled};
-use agora_proto::product::{self, WithdrawItems};
-use anyhow::{anyhow, bail, ensure};
+use agora_proto::v1::customer::{self, SetDisabled, SigningKey};
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::{self, WithdrawItems};
+use anyhow::{Context, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
+use ring::rand::SystemRandom;
+use ring::signature::Ed25519KeyPair;
 
-use crate::cli::source::{SourceArgs, connect};
+use crate::cli::target::{SourceArgs, connect};
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum UserRole {
@@ -68,20 +71,45 @@ impl AccountArgs {
     async fn send(&self, change: SetDisabled) -> anyhow::Result<customer::Account> {
         let database = connect::<Customer>(&self.source.cluster_file().await?, Role::Customer)?;
         let (key, deadline) = (rand::random::<[u8; 16]>(), Instant::now() + self.source.timeout);
-        database.set_disabled(change, &key, deadline).await?.map_err(|refusal| anyhow!(refusal.detail))
+        set_disabled(&database, change, &key, deadline).await?.map_err(|refusal| anyhow!(refusal.detail))
     }
 }
 
 async fn withdraw(source: &SourceArgs, seller_id: u64) -> anyhow::Result<()> {
     let database = connect::<Product>(&source.cluster_file().await?, Role::Product)?;
-    let body = Some(product::command::Body::WithdrawItems(WithdrawItems { seller_id }));
-    let command = product::Command { idempotency: None, body };
+    let command = product::Command::from(product::command::Body::WithdrawItems(WithdrawItems { seller_id }));
     loop {
         match database.execute(&command, Instant::now() + source.timeout).await?.body {
-            Some(product::response::Body::Withdrawn(batch)) if batch.more => {}
-            Some(product::response::Body::Withdrawn(_)) => return Ok(()),
-            Some(product::response::Body::Refusal(refusal)) => bail!("{}", refusal.detail),
+            Some(Body::Withdrawn(batch)) if batch.more => {}
+            Some(Body::Withdrawn(_)) => return Ok(()),
+            Some(Body::Refusal(refusal) | Body::UnknownCall(refusal)) => bail!("{}", refusal.detail),
             _ => bail!("unexpected response from the product database"),
         }
     }
+}
+
+#[derive(Debug, Args)]
+pub struct RotateArgs {
+    /// How long earlier keys still verify. The default is a token's lifetime. After a leak, give 0s: users with
+    /// a JWT must then log in again.
+    #[arg(long, value_name = "TIME", value_parser = time, default_value = "24h")]
+    overlap: Duration,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+pub async fn rotate(RotateArgs { overlap, source }: RotateArgs) -> anyhow::Result<ExitCode> {
+    let database = connect::<Customer>(&source.cluster_file().await?, Role::Customer)?;
+    let deadline = Instant::now().checked_add(source.timeout).context("--timeout is too long")?;
+    let new = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).ok().context("can't generate a key")?;
+    let new = SigningKey { pkcs8: new.as_ref().to_vec().into() };
+    let old = signing_keys(&database, deadline).await??.current;
+    let keys = rotate_signing_key(&database, old, new, overlap, deadline).await?;
+    if keys.map_err(|refusal| anyhow!(refusal.detail))?.retired.is_empty() {
+        out::line("Rotated the JWT key. No earlier key verifies.");
+    } else {
+        let overlap = humantime::format_duration(overlap);
+        out::line(&format!("Rotated the JWT key. The previous key verifies for {overlap} more."));
+    }
+    Ok(ExitCode::SUCCESS)
 }

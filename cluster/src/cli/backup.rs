@@ -8,14 +8,15 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{INTERRUPTED, listen, out};
-use agora_db_client::Customer;
-use agora_process::{ClusterFile, Role};
+use agora_db_client::internal::record_backup;
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use anyhow::ensure;
 use clap::Args;
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
-use crate::cli::source::{SourceArgs, connect};
+use crate::cli::target::{SourceArgs, connect};
 
 /// Without a terminal, progress is a line for each section and one at this interval.
 const LOG_EVERY: Duration = Duration::from_secs(2);
@@ -46,9 +47,12 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
     let backup = async {
         match &stream {
             Some(stream) => {
-                agora_backup::backup_to_stream(&cluster, stream, args.source.timeout, &progress).await
+                agora_backup::internal::backup_to_stream(&cluster, stream, args.source.timeout, &progress)
+                    .await
             }
-            None => agora_backup::backup(&cluster, &args.file, args.source.timeout, &progress).await,
+            None => {
+                agora_backup::internal::backup(&cluster, &args.file, args.source.timeout, &progress).await
+            }
         }
     };
     let outcome = shutdown.stop.run_until_cancelled(backup).await;
@@ -73,8 +77,8 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn record(cluster: &ClusterFile) -> anyhow::Result<()> {
-    connect::<Customer>(cluster, Role::Customer)?.record_backup(Instant::now() + RECORD_TIMEOUT).await??;
+async fn record(cluster: &ClusterConfig) -> anyhow::Result<()> {
+    record_backup(&connect(cluster, Role::Customer)?, Instant::now() + RECORD_TIMEOUT).await??;
     Ok(())
 }
 

@@ -1,15 +1,18 @@
-//! `console`: a read-only view of a cluster that runs elsewhere.
+//! Serves the console: for a launcher, or with `console` as a read-only view of a cluster that runs elsewhere.
 
+use std::net::{Ipv4Addr, TcpListener};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use agora_admin::{listen, out};
-use agora_console::Mode;
-use agora_process::ClusterFile;
+use agora_admin::{Prober, listen, out};
+use agora_console::internal::Probing;
+use agora_console::{Console, Mode};
+use agora_launcher::Cluster;
+use agora_process::internal::ClusterConfig;
+use anyhow::Context;
 use clap::Args;
 
 use crate::cli::target::DataArgs;
-use crate::console::Source;
 
 #[derive(Debug, Args)]
 pub struct ConsoleArgs {
@@ -22,9 +25,32 @@ pub struct ConsoleArgs {
 
 pub async fn console(ConsoleArgs { port, cluster }: ConsoleArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
-    let file = ClusterFile::read(&cluster.config.unwrap_or_else(|| cluster.data.join("cluster.toml")))?;
-    let console = Source::File(Arc::new(file)).serve(port.unwrap_or(0), Mode::ReadOnly).await?;
+    let file = ClusterConfig::read(&cluster.config.unwrap_or_else(|| cluster.data.join("cluster.toml")))?;
+    let (prober, file) = (Prober::for_cluster(&file)?, Arc::new(file));
+    let probing = Probing { prober, config: Box::new(move || Arc::clone(&file)) };
+    let console = serve(probing, port, Mode::ReadOnly).await?;
     out::line(&format!("Read-only console: {}\nCtrl-C stops it.", console.url()));
     shutdown.stop.cancelled().await;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Serves the console of a cluster that this program launched.
+pub async fn serve_console(cluster: Cluster, port: Option<u16>, mode: Mode) -> anyhow::Result<Console> {
+    let prober = Prober::for_cluster(&cluster.config())?;
+    serve(Probing { prober, config: Box::new(move || cluster.config()) }, port, mode).await
+}
+
+async fn serve(probing: Probing, port: Option<u16>, mode: Mode) -> anyhow::Result<Console> {
+    let port = port.unwrap_or(0);
+    Console::serve(port, Arc::new(probing), mode).await.with_context(|| cannot_listen(port))
+}
+
+/// Detects a taken port before the cluster is started.
+pub fn check_port(port: Option<u16>) -> anyhow::Result<()> {
+    let Some(port) = port else { return Ok(()) };
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop).with_context(|| cannot_listen(port))
+}
+
+fn cannot_listen(port: u16) -> String {
+    format!("the console can't listen on 127.0.0.1:{port}")
 }

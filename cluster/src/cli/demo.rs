@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{ClusterError, Ports, interrupted, listen, out, time};
-use agora_launcher::{Cluster, StartOptions};
+use agora_launcher::internal::StartOptions;
 use anyhow::{Context, ensure};
 use clap::Args;
 use tempfile::TempDir;
@@ -64,7 +64,7 @@ impl DataDirectory {
 
 pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
-    crate::console::check_port(args.web.console_port)?;
+    crate::cli::console::check_port(args.web.console_port)?;
     let data = DataDirectory::new(args.data)?;
     let mut options = StartOptions::standard(data.path(), Ports::Free)?;
     options.ready_within = args.ready_within;
@@ -77,7 +77,7 @@ pub async fn demo(args: DemoArgs) -> anyhow::Result<ExitCode> {
         };
     }
     let began = Instant::now();
-    let outcome = match Cluster::start(options).await {
+    let outcome = match options.start().await {
         Ok(cluster) => {
             let count = cluster.names().len();
             out::line(&format!("{count} processes are ready, after {:.1} s.", began.elapsed().as_secs_f64()));

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use agora_admin::{Endpoints, out};
 use agora_console::{CUSTOMERS_MAX, Mode};
-use agora_launcher::{Cluster, StartOptions, serve_control};
+use agora_launcher::internal::StartOptions;
+use agora_launcher::{Cluster, serve_control};
+use agora_workload::internal::{Callers, Proxies};
 use agora_workload::network::Network;
 use agora_workload::shoppers::{Profile, Shop};
 use anyhow::Context;
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 
+use crate::cli::console::serve_console;
 use crate::cli::init::open_shop;
-use crate::console::Source;
 use crate::demo::furnish;
 
 #[derive(Debug, Args)]
@@ -33,10 +35,11 @@ pub struct WebArgs {
 pub async fn run(args: &WebArgs, mut options: StartOptions) -> anyhow::Result<()> {
     let stop = options.shutdown.stop.clone();
     options.replicate_ledger();
-    open_shop(&mut options.file);
-    let (network, views) = Network::start(&options.file).await.context("can't start the link proxies")?;
+    open_shop(&mut options.config);
+    let proxies = Proxies::start(&options.config, Callers::Processes).await;
+    let Proxies { network, views, .. } = proxies.context("can't start the link proxies")?;
     options.views = views;
-    let cluster = Cluster::start(options).await?;
+    let cluster = options.start().await?;
     let served = stop.run_until_cancelled(serve(args, &cluster, network.clone(), &stop)).await;
     // A graceful shutdown would wait for isolated processes.
     network.heal_all();
@@ -54,11 +57,11 @@ async fn serve(
     let Endpoints { buyer, seller, .. } = cluster.endpoints();
     let [buy, sell] = [&buyer, &seller].map(|urls| urls.first().cloned().unwrap_or_default());
     let shop = Shop::open(seller, buyer, Profile::Demo).await.context("can't stock the shop")?;
-    furnish(&cluster.file(), &shop).await.context("can't describe the goods")?;
+    furnish(&cluster.config(), &shop).await.context("can't describe the goods")?;
     let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), network, shop, customers: args.customers };
-    let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
+    let console = serve_console(cluster.clone(), args.console_port, mode).await?;
     out::line(&format!("{} processes are ready, and the shop is stocked.\n", cluster.names().len()));
-    let data = cluster.file().data.display().to_string();
+    let data = cluster.config().data.display().to_string();
     for (what, at) in
         [("console", console.url()), ("shop", &buy), ("sellers", &sell), ("data and logs", &data)]
     {

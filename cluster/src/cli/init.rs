@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, set_ledger_members, standard, wildcard};
-use agora_admin::certificates::issue_all;
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE};
+use agora_admin::internal::{issue_all, set_ledger_members, standard, wildcard};
 use agora_admin::out;
-use agora_net::{Address, AddressError, HostPort};
-use agora_process::{ClusterFile, Role};
+use agora_net::{AddressError, HostPort};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use clap::Args;
 
 /// With TLS, plain HTTP ports for metrics start this far above the base.
@@ -45,7 +46,7 @@ fn host(text: &str) -> Result<HostPort, AddressError> {
 pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let mut file = standard(args.base_port, args.data.clone())?;
     set_ledger_members(&mut file, args.financial.unwrap_or(if args.host.len() >= 3 { 3 } else { 1 }));
-    assign_round_robin(&mut file, &args.host)?;
+    assign_round_robin(&mut file, &args.host);
     file.validate()?;
     if let Some(directory) = &args.tls {
         file.tls = Some(issue_all(&file, directory)?);
@@ -55,10 +56,8 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     if args.shop {
         open_shop(&mut file);
     }
-    file.listen = file
-        .host_ports()
-        .filter_map(|(_, name, at)| Some((name.to_owned(), Address(wildcard(&at)?))))
-        .collect();
+    file.listen =
+        file.processes().filter_map(|(_, name, at)| Some((name.to_owned(), wildcard(at)?))).collect();
     out::warning(file.plaintext_warning());
     out::line("# Use the same file on every machine. `agora up --config FILE` starts the processes whose");
     out::line("# addresses belong to that machine.");
@@ -67,33 +66,26 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Turns both `[shop]` settings on.
-pub(super) fn open_shop(file: &mut ClusterFile) {
-    let mut shop = file.shop();
-    (shop.public_catalog, shop.feedback_needs_purchase) = (true, true);
-    file.set_shop(shop);
+pub(super) fn open_shop(file: &mut ClusterConfig) {
+    (file.shop.public_catalog, file.shop.feedback_needs_purchase) = (true, true);
 }
 
 /// Metrics bind the same interface as their process, so that a scraper on another machine reaches them.
-fn assign_metrics(file: &mut ClusterFile, first_port: u16) {
-    let entries = file.host_ports().zip(first_port..).map(|((_, name, at), port)| {
+fn assign_metrics(file: &mut ClusterConfig, first_port: u16) {
+    let entries = file.processes().zip(first_port..).map(|((_, name, at), port)| {
         let at = at.with_port(port);
-        (
-            name.to_owned(),
-            Address(wildcard(&at).or(at.socket_addr()).unwrap_or(([127, 0, 0, 1], port).into())),
-        )
+        let bound = if at.socket_addr().is_some() { Some(at) } else { wildcard(&at) };
+        (name.to_owned(), bound.unwrap_or(([127, 0, 0, 1], port).into()))
     });
     file.metrics = entries.collect();
 }
 
-fn assign_round_robin(file: &mut ClusterFile, hosts: &[HostPort]) -> Result<(), AddressError> {
+fn assign_round_robin(file: &mut ClusterConfig, hosts: &[HostPort]) {
     for role in Role::GROUPS.into_iter().chain([Role::Seller, Role::Buyer]) {
-        let mut tier = file.endpoints(role);
-        for (endpoint, host) in tier.iter_mut().zip(hosts.iter().cycle()) {
-            endpoint.address = host.with_port(endpoint.host_port().port()).intern()?;
+        for (endpoint, host) in file.endpoints_mut(role).iter_mut().zip(hosts.iter().cycle()) {
+            endpoint.address = host.with_port(endpoint.address.port());
         }
-        file.set_endpoints(role, tier);
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -104,21 +96,26 @@ mod tests {
     fn metrics_bind_loopback_only_if_their_process_does() {
         for (name, bound) in [("db1", "0.0.0.0"), ("192.0.2.1", "192.0.2.1"), ("localhost", "127.0.0.1")] {
             let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
-            assign_round_robin(&mut file, &[host(name).unwrap()]).unwrap();
+            assign_round_robin(&mut file, &[host(name).unwrap()]);
             assign_metrics(&mut file, 7301);
-            assert_eq!(file.metrics.values().filter(|at| at.host_port().host() == bound).count(), 19);
+            assert_eq!(file.metrics.values().filter(|at| at.host() == bound).count(), 19);
         }
     }
 
     #[test]
     fn added_and_moved_nodes_have_metrics_on_their_own_address() {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
-        assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]).unwrap();
+        assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]);
         assign_metrics(&mut file, 7301);
-        let file = agora_admin::new_node(&file, Role::Product, &[], None, &"192.0.2.2:7206".parse().unwrap())
-            .unwrap()
-            .file;
-        let file = file.with_moved_node("customer-1", ([192, 0, 2, 3], 7101).into(), 1);
+        let file = agora_admin::internal::new_node(
+            &file,
+            Role::Product,
+            &[],
+            None,
+            &"192.0.2.2:7206".parse().unwrap(),
+        )
+        .config;
+        let file = file.with_moved_node("customer-1", &([192, 0, 2, 3], 7101).into(), 1);
         let bound = ["product-6", "customer-1"].map(|name| file.metrics[name].to_string());
         assert_eq!(bound, ["192.0.2.2:7320", "192.0.2.3:7301"]);
     }
@@ -128,11 +125,11 @@ mod tests {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         let hosts: Vec<HostPort> = (1..=3).map(|n| host(&format!("db{n}")).unwrap()).collect();
         set_ledger_members(&mut file, 3);
-        assign_round_robin(&mut file, &hosts).unwrap();
+        assign_round_robin(&mut file, &hosts);
         file.validate().unwrap();
         for host in hosts {
             for group in Role::GROUPS.map(|role| file.endpoints(role)) {
-                let nodes = group.iter().filter(|node| node.host_port().host() == host.host()).count();
+                let nodes = group.iter().filter(|node| node.address.host() == host.host()).count();
                 assert!((1..=group.len() / 2).contains(&nodes));
             }
         }

@@ -35,7 +35,7 @@ pub struct LogsArgs {
 pub async fn logs(args: LogsArgs) -> anyhow::Result<ExitCode> {
     let directory = args.data.directory()?.join("logs");
     let wanted = match args.name.as_deref().and_then(Alias::parse) {
-        Some(alias) => Some(alias.resolve(&fetch(&Source::of(&args.data)?, Checksums::Skip).await?)?),
+        Some(alias) => Some(fetch(&Source::of(&args.data)?, Checksums::Skip).await?.resolve(alias)?),
         None => args.name,
     };
     let (mut offsets, mut limit) = (BTreeMap::new(), args.lines);

@@ -1,17 +1,13 @@
 //! Argument parsing and dispatch, with a module for each command.
 
 mod account;
-mod audit;
 mod backup;
+mod books;
 mod cert;
 mod console;
 mod demo;
 mod demo_web;
-mod events;
-mod export;
-mod health;
 mod init;
-mod jwt_key;
 mod logs;
 mod progress;
 mod rebuild_ledger;
@@ -19,19 +15,21 @@ mod recover;
 mod request;
 mod restore;
 mod serve;
-mod source;
 mod status;
 mod table;
 mod target;
 mod up;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use agora_admin::out;
 use agora_launcher::Request;
 use agora_net::HostPort;
 use agora_process::Role;
+use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use tokio::runtime::Runtime;
 use tracing_subscriber::EnvFilter;
 
 use target::DataArgs;
@@ -58,7 +56,7 @@ enum Command {
     /// position, disk use.
     Status(status::StatusArgs),
     /// Exit with 0 if all is ready, 1 if degraded but serving, 2 if a quorum or a whole tier is lost.
-    Health(health::HealthArgs),
+    Health(status::HealthArgs),
     /// Serve a read-only web console for a running cluster.
     Console(console::ConsoleArgs),
     /// Print the logs of a launcher's processes.
@@ -111,15 +109,15 @@ enum Command {
     /// Create a data directory from a backup; `up --data DIR` then serves it.
     Restore(restore::RestoreArgs),
     /// Check stock, purchases, charges and owners across the running cluster's stores; exit 1 on a mismatch.
-    Audit(audit::AuditArgs),
+    Audit(books::AuditArgs),
     /// Write the running cluster's items, accounts, purchases, charges or refunds to standard output.
-    Export(export::ExportArgs),
+    Export(books::ExportArgs),
     /// End an account's sessions and refuse its logins.
     DisableAccount(account::DisableArgs),
     /// Let a disabled account log in again.
     EnableAccount(account::AccountArgs),
     /// Sign new JWTs with a new key. Earlier keys keep verifying for a while.
-    RotateJwtKey(jwt_key::RotateArgs),
+    RotateJwtKey(account::RotateArgs),
     /// Gracefully stop one process, or the whole cluster and its launcher, and wait for the exit.
     Stop(StopArgs),
     /// Start a temporary cluster, shop while processes are killed, and check every guarantee.
@@ -235,24 +233,35 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     let runtime = match cli.command {
         // More workers would take CPU from the cluster without generating more load.
         Command::Bench(ref bench) if bench.is_colocated_load() => agora_process::colocated_runtime(),
-        _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
+        _ => Runtime::new(),
     };
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            out::error(&format!("can't start: {error}"));
-            return ExitCode::FAILURE;
-        }
-    };
-    let outcome = runtime.block_on(execute(cli.command));
-    runtime.shutdown_background();
-    match outcome {
-        Ok(code) => code,
-        Err(error) => {
-            out::error(&format!("{error:#}"));
-            ExitCode::FAILURE
-        }
+    run_on(runtime, execute(cli.command))
+}
+
+/// Runs `audit` for a launcher's console. It parses no other command, so that a program that only starts clusters does
+/// not link them.
+pub(crate) fn audit_main(args: Vec<OsString>) -> ExitCode {
+    #[derive(Parser)]
+    enum Only {
+        Audit(books::AuditArgs),
     }
+    let Only::Audit(args) = Only::parse_from(args);
+    run_on(Runtime::new(), books::audit(args))
+}
+
+fn run_on(
+    runtime: std::io::Result<Runtime>,
+    command: impl Future<Output = anyhow::Result<ExitCode>>,
+) -> ExitCode {
+    let outcome = runtime.context("can't start").and_then(|runtime| {
+        let outcome = runtime.block_on(command);
+        runtime.shutdown_background();
+        outcome
+    });
+    outcome.unwrap_or_else(|error| {
+        out::error(&format!("{error:#}"));
+        ExitCode::FAILURE
+    })
 }
 
 /// Defaults to warnings, since standard error also carries messages for the user. `AGORA_LOG` overrides it.
@@ -309,10 +318,10 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Restore(args) => restore::restore(args).await,
         Command::DisableAccount(args) => account::disable(args).await,
         Command::EnableAccount(args) => account::enable(args).await,
-        Command::RotateJwtKey(args) => jwt_key::rotate(args).await,
-        Command::Audit(args) => audit::audit(args).await,
-        Command::Export(args) => export::export(args).await,
-        Command::Health(args) => health::health(args).await,
+        Command::RotateJwtKey(args) => account::rotate(args).await,
+        Command::Audit(args) => books::audit(args).await,
+        Command::Export(args) => books::export(args).await,
+        Command::Health(args) => status::health(args).await,
         Command::Console(args) => console::console(args).await,
         Command::Logs(args) => logs::logs(args).await,
         Command::Cert(args) => cert::cert(args),

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use agora_admin::{Prober, out};
 use agora_backup::{Books, Rebuilt};
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_proto::database::status_reply::Group;
 use anyhow::{Context, ensure};
 use tokio::runtime::Handle;
 
-use crate::cli::source::{SourceArgs, connect};
+use crate::cli::target::{SourceArgs, connect};
 
 const UNKNOWN: &str = "The purchases do not show declined and voided payments, payments made outside the shop, or card \
     fingerprints. So the totals lack those, and a repeated payment is compared by its amount alone. A purchase that was \
@@ -20,12 +21,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 pub async fn rebuild(source: &SourceArgs) -> anyhow::Result<ExitCode> {
     let file = source.cluster_file().await?;
-    let (prober, began) = (Prober::of(&file)?, Instant::now());
+    let (prober, began) = (Prober::for_cluster(&file)?, Instant::now());
     while let Err(error) = check_one_group(&prober, &file).await {
         ensure!(began.elapsed() < source.timeout, error.context("can't rebuild the ledger"));
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    let witness = prober.witness(&file, source.timeout).await;
+    let witness = prober.any_purchase(&file, source.timeout).await;
     let (ledger, runtime) = (connect(&file, Role::Financial)?, Handle::current());
     let rebuilt = source.with_snapshot(Some("rebuilding the ledger"), move |archive| {
         Books::read(archive)?.rebuild_ledger(&ledger, witness.as_deref(), &runtime)
@@ -50,10 +51,10 @@ pub async fn rebuild(source: &SourceArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Filling a second ledger beside the real one would split the payments between them.
-async fn check_one_group(prober: &Prober, file: &ClusterFile) -> anyhow::Result<()> {
+async fn check_one_group(prober: &Prober, file: &ClusterConfig) -> anyhow::Result<()> {
     let mut groups = BTreeSet::new();
     for member in file.endpoints(Role::Financial) {
-        let Ok(status) = prober.node_status(Role::Financial, &member.host_port()).await else { continue };
+        let Ok(status) = prober.node_status(Role::Financial, &member.address).await else { continue };
         ensure!(status.ready, "{} is not ready: {}", member.name, status.not_ready_because);
         if let Some(Group::Raft(raft)) = status.group {
             groups.insert(raft.group);

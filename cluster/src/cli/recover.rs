@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agora_admin::{out, with_recorded_changes};
-use agora_process::{ClusterFile, Role};
+use agora_admin::internal::with_recorded_changes;
+use agora_admin::out;
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use anyhow::Context;
 use clap::Args;
 use clap::error::ErrorKind;
 
-use crate::cli::source::SourceArgs;
-use crate::cli::target::DEFAULT_DATA;
+use crate::cli::target::{DEFAULT_DATA, SourceArgs};
 use crate::cli::{progress, rebuild_ledger};
 
 #[derive(Debug, Args)]
@@ -39,7 +40,7 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let (file, home) = cluster_file(&args)?;
     // The printed commands may be run from another directory.
     let into = std::path::absolute(into)?;
-    let recovering = agora_db_node::recovery::recover(&file, &args.name, &into);
+    let recovering = agora_db_node::internal::recover(&file, &args.name, &into);
     let message = || format!("recovering: {}", progress::written(&into.join(".unfinished")));
     let recovered = progress::show(message, recovering).await?;
     let names: Vec<&str> = recovered.directories.iter().map(|(name, _)| name.as_str()).collect();
@@ -67,10 +68,10 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
 
 /// Returns the cluster file as `up` would see it, with `data` pointing at the surviving data, and the
 /// cluster's regular data directory.
-fn cluster_file(args: &RecoverArgs) -> anyhow::Result<(ClusterFile, PathBuf)> {
+fn cluster_file(args: &RecoverArgs) -> anyhow::Result<(ClusterConfig, PathBuf)> {
     let data = args.data.clone().or_else(|| args.config.is_none().then(|| DEFAULT_DATA.into()));
     let own = data.clone().unwrap_or_default().join("cluster.toml");
-    let mut file = ClusterFile::read(args.config.as_ref().unwrap_or(&own))?;
+    let mut file = ClusterConfig::read(args.config.as_ref().unwrap_or(&own))?;
     let home = file.data.clone();
     // The surviving data may be a copy elsewhere.
     file.data = data.unwrap_or(file.data);
@@ -97,10 +98,10 @@ pub(super) fn quoted(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::Endpoint;
+    use agora_process::internal::Endpoint;
 
     use super::*;
-    use agora_admin::addresses::standard;
+    use agora_admin::internal::standard;
 
     #[test]
     fn config_locates_the_data_and_recorded_members_are_merged() {
@@ -108,8 +109,8 @@ mod tests {
         let (data, config) = (directory.path().to_owned(), directory.path().join("first.toml"));
         let first = standard(20_000, data.clone()).unwrap();
         std::fs::write(&config, first.to_toml().unwrap()).unwrap();
-        let (now, _) = first
-            .with_product_node(Endpoint { name: "spare".into(), address: ([127, 0, 0, 1], 20_299).into() });
+        let now =
+            first.with_member(Role::Product, 5, Endpoint::new("spare", ([127, 0, 0, 1], 20_299).into()));
         std::fs::write(data.join("cluster.toml"), now.to_toml().unwrap()).unwrap();
         let found = |config: Option<&Path>, data: Option<&Path>| {
             let [config, data] = [config, data].map(|path| path.map(Path::to_owned));
@@ -118,7 +119,7 @@ mod tests {
         assert_eq!(found(Some(&config), None), (now.clone(), data.clone()));
         assert_eq!(found(None, Some(&data)), (now, data.clone()));
         let copy = data.join("copy");
-        assert_eq!(found(Some(&config), Some(&copy)), (ClusterFile { data: copy, ..first }, data));
+        assert_eq!(found(Some(&config), Some(&copy)), (ClusterConfig { data: copy, ..first }, data));
     }
 
     #[test]

@@ -6,8 +6,10 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_admin::{Checksums, INTERRUPTED, ProcessStatus, out};
-use agora_launcher::{Request, Response, call, fetch_status};
+use agora_admin::internal::ProcessStatus;
+use agora_admin::{Checksums, INTERRUPTED, out};
+use agora_launcher::Request;
+use agora_launcher::internal::{Response, call, fetch_status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A reason in which only numbers change is printed at this interval.

@@ -7,14 +7,14 @@ use std::process::ExitCode;
 use agora_admin::addresses::is_local;
 use agora_admin::{INTERRUPTED, listen, out};
 use agora_backup::{Archive, Books};
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, ensure};
 use clap::Args;
 use indicatif::ProgressBar;
 
 use crate::cli::recover::quoted;
-use crate::cli::source::with_archive;
-use crate::cli::{audit, progress};
+use crate::cli::target::with_archive;
+use crate::cli::{books, progress};
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -32,17 +32,18 @@ pub struct RestoreArgs {
 }
 
 pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
-    let config = args.config.as_deref().map(ClusterFile::read).transpose()?;
+    let config = args.config.as_deref().map(ClusterConfig::read).transpose()?;
     let Some(data) = args.data.filter(|_| !args.check) else { return check(&args.file).await };
     agora_backup::check_target(&data).with_context(|| format!("can't restore into {}", data.display()))?;
     // The system's temporary directory may be in RAM.
     let spool = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     let mut archive = open(&args.file, spool).await?;
-    let target = ClusterFile { data, ..config.map_or_else(|| archive.config(), Ok)? };
+    let target = ClusterConfig { data, ..config.map_or_else(|| archive.cluster_config(), Ok)? };
     let shutdown = listen()?;
     let loaded = progress::of_archive("restoring", &archive);
     let message = || format!("{}, {}", loaded(), progress::written(&target.data));
-    let restored = progress::show(message, agora_backup::restore(archive, &target, &shutdown.stop)).await;
+    let restored =
+        progress::show(message, agora_backup::internal::restore(archive, &target, &shutdown.stop)).await;
     if restored.is_err() && shutdown.stop.is_cancelled() {
         out::note("interrupted; nothing was restored");
         return Ok(ExitCode::from(INTERRUPTED));
@@ -53,8 +54,8 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
         if is_standard_input(&args.file) { "the backup".into() } else { args.file.to_string_lossy() },
         quoted(&target.data)
     ));
-    for (_, name, address) in target.host_ports() {
-        if !is_local(&address) && target.data_of(name).exists() {
+    for (_, name, address) in target.processes() {
+        if !is_local(address) && target.data_of(name).exists() {
             out::line(&format!(
                 "  First copy {} to the data directory on {}.",
                 quoted(&target.data_of(name)),
@@ -67,10 +68,10 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
 
 async fn check(file: &Path) -> anyhow::Result<ExitCode> {
     let mut archive = open(file, &std::env::temp_dir()).await?;
-    let cluster = archive.config()?.cluster;
+    let cluster = archive.cluster_config()?.cluster;
     let audit = with_archive(archive, Some("checking"), |archive| Ok(Books::read(archive)?.audit())).await?;
     out::line(&format!("The backup of cluster {cluster:?} is intact."));
-    audit::print(&audit);
+    books::print(&audit);
     Ok(if audit.balanced { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use agora_launcher::program_of;
-use agora_process::{ClusterFile, allocator_setting};
+use agora_process::allocator_setting;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, bail};
 use clap::Args;
 
@@ -21,7 +22,7 @@ pub(super) struct ServeArgs {
 /// Replaces this process with the server, so it returns only on failure. The allocator reads its settings
 /// before `main`, hence the `exec`.
 pub(super) fn serve(ServeArgs { name, config }: &ServeArgs) -> anyhow::Result<ExitCode> {
-    let file = ClusterFile::read(config)?;
+    let file = ClusterConfig::read(config)?;
     let Some((role, ..)) = file.processes().find(|(_, known, _)| known == name) else {
         let known: Vec<&str> = file.processes().map(|(_, known, _)| known).collect();
         bail!("{} has no process named {name:?}; it has {}", config.display(), known.join(", "));

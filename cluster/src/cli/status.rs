@@ -1,4 +1,4 @@
-//! `status`: a table of the running cluster's processes.
+//! `status` prints a table of the running cluster's processes, and `health` gives its state as an exit status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -6,11 +6,11 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_admin::{
-    Checksums, Checkup, ClusterStatus, Health, Prober, ProcessStatus, Verdict, compare, discover, out,
-};
-use agora_launcher::fetch_status;
-use agora_process::{ClusterFile, Role};
+use agora_admin::internal::{ClusterStatus, ProcessStatus, compare, discover};
+use agora_admin::{Checksums, Checkup, Health, Level, Prober, Verdict, out};
+use agora_launcher::internal::fetch_status;
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use clap::Args;
 use futures::future::join_all;
 use serde::Serialize;
@@ -26,6 +26,8 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(10);
 /// time that a node waits for a position.
 const LOOKAHEAD: Duration = Duration::from_millis(200);
 const LOOKAHEAD_MAX: Duration = Duration::from_millis(1600);
+/// An election or an epoch change should not fail a check, so a bad result is confirmed after this long.
+const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
@@ -50,23 +52,23 @@ pub(super) enum Source<'a> {
     /// The launcher that runs on this data directory.
     Launcher(&'a Path),
     /// The processes themselves.
-    Processes(Box<ClusterFile>),
+    Processes(Box<ClusterConfig>),
 }
 
 impl<'a> Source<'a> {
     pub fn of(args: &'a DataArgs) -> anyhow::Result<Self> {
-        let file = args.config.as_deref().map(ClusterFile::read).transpose()?;
+        let file = args.config.as_deref().map(ClusterConfig::read).transpose()?;
         Ok(file.map(Box::new).map_or(Source::Launcher(&args.data), Source::Processes))
     }
 
     /// Runs in this process, since a launcher's open connections would hide a bad certificate.
     async fn check(&self, status: &mut ClusterStatus) -> anyhow::Result<Checkup> {
-        Ok(Checkup::run(&self.file()?, status).await)
+        Ok(Checkup::full(&self.config()?, status).await)
     }
 
-    fn file(&self) -> anyhow::Result<ClusterFile> {
+    fn config(&self) -> anyhow::Result<ClusterConfig> {
         Ok(match self {
-            Source::Launcher(data) => ClusterFile::read(&data.join("cluster.toml"))?,
+            Source::Launcher(data) => ClusterConfig::read(&data.join("cluster.toml"))?,
             Source::Processes(file) => (**file).clone(),
         })
     }
@@ -118,7 +120,7 @@ fn render(
     lines.extend(ledger(status));
     lines.extend(clock_skew(status));
     lines.push(String::new());
-    lines.extend(Health::of(status, checkup).lines());
+    lines.extend(Health::evaluate(status, checkup).lines());
     Ok(lines.iter().fold(table(status, checkup), |text, line| text + "\n" + &out::wrap(line)))
 }
 
@@ -152,12 +154,12 @@ struct JsonStatus<'a> {
 impl<'a> JsonStatus<'a> {
     fn new(status: &'a ClusterStatus, checkup: &Checkup, verdicts: &'a [(Role, Verdict)]) -> Self {
         let replicas = verdicts.iter().map(|(role, verdict)| (role.to_string(), verdict)).collect();
-        JsonStatus { status, health: Health::of(status, checkup), replicas }
+        JsonStatus { status, health: Health::evaluate(status, checkup), replicas }
     }
 }
 
 /// The status, corrected by active checks.
-pub(super) async fn examine(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)> {
+async fn examine(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)> {
     let mut status = fetch(source, Checksums::Skip).await?;
     let checkup = source.check(&mut status).await?;
     Ok((status, checkup))
@@ -216,9 +218,9 @@ async fn ledger_checksums(
     status: &ClusterStatus,
     at: u64,
 ) -> anyhow::Result<Vec<ProcessStatus>> {
-    let prober = Prober::of(&source.file()?)?;
+    let prober = Prober::for_cluster(&source.config()?)?;
     let members = status.of_role(Role::Financial).filter(|member| member.applied.is_some()).cloned();
-    let probes = members.map(async |mut member| prober.probe_at(&mut member, at).await.ok().map(|()| member));
+    let probes = members.map(async |mut member| prober.fill_at(&mut member, at).await.ok().map(|()| member));
     Ok(join_all(probes).await.into_iter().flatten().collect())
 }
 
@@ -331,16 +333,47 @@ fn clock_skew(status: &ClusterStatus) -> Option<String> {
     Some(format!("clock skew against this machine: {skew}"))
 }
 
+#[derive(Debug, Args)]
+pub struct HealthArgs {
+    /// Print one line of JSON, with `health`, `problems` and `warnings`.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    data: DataArgs,
+}
+
+pub async fn health(args: HealthArgs) -> anyhow::Result<ExitCode> {
+    let health = check(&args.data).await.unwrap_or_else(Health::unknown);
+    if args.json {
+        out::line(&serde_json::to_string(&health)?);
+    } else {
+        health.lines().for_each(|line| out::line(&out::wrap(&line)));
+    }
+    Ok(ExitCode::from(health.level as u8))
+}
+
+async fn check(args: &DataArgs) -> anyhow::Result<Health> {
+    let source = Source::of(args)?;
+    let (mut status, mut checkup) = examine(&source).await?;
+    if Health::evaluate(&status, &checkup).level != Level::Healthy {
+        tokio::time::sleep(CONFIRM_AFTER).await;
+        (status, checkup) = examine(&source).await?;
+    }
+    let mut health = Health::evaluate(&status, &checkup);
+    health.problems.extend(super::table::reasons(&status, &checkup));
+    Ok(health)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use agora_admin::{Condition, ProcessStatus};
+    use agora_admin::Condition;
 
     #[test]
     fn the_reasons_for_an_epoch_and_for_an_exclusion_are_shown() {
-        let address = ([127, 0, 0, 1], 7101).into();
+        let address = || ([127, 0, 0, 1], 7101).into();
         let node = |name: &str| {
-            let mut node = ProcessStatus::new(name, Role::Customer, address);
+            let mut node = ProcessStatus::new(name, Role::Customer, address());
             node.set_condition(Condition::Up);
             (node.ready, node.epoch, node.epoch_coordinator) = (true, Some(7), Some("customer-2".into()));
             node.roster = Some(vec!["customer-1".into(), "customer-2".into()]);
@@ -421,13 +454,13 @@ mod tests {
 
     #[test]
     fn the_table_marks_the_leader_and_dead_processes() {
-        let address = ([127, 0, 0, 1], 7201).into();
-        let mut leader = ProcessStatus::new("product-1", Role::Product, address);
+        let address = || ([127, 0, 0, 1], 7201).into();
+        let mut leader = ProcessStatus::new("product-1", Role::Product, address());
         leader.set_condition(Condition::Up);
         leader.ready = true;
         leader.raft_role = Some("leader".into());
         leader.term = Some(3);
-        let mut dead = ProcessStatus::new("product-2", Role::Product, address);
+        let mut dead = ProcessStatus::new("product-2", Role::Product, address());
         dead.not_ready_because = Some("exited: SIGKILL".into());
         let processes = vec![leader, dead];
         let status = ClusterStatus { cluster: "x".into(), data: "d".into(), processes };

@@ -1,6 +1,7 @@
 //! The processes of a status as a table of 80 columns, with remarks below it.
 
-use agora_admin::{Checkup, ClusterStatus, Condition, ProcessStatus, group_remarks, out, waits_for_database};
+use agora_admin::internal::{ClusterStatus, ProcessStatus, waits_for_database};
+use agora_admin::{Checkup, Condition, group_remarks, out};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 
 const HEADER: [&str; 8] = ["process", "state", "pid", "address", "role", "term", "applied", "disk"];
@@ -69,7 +70,7 @@ fn row(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> [S
         process.name.clone(),
         state,
         number(process.pid.map(u64::from)),
-        process.host_port().to_string(),
+        process.address.to_string(),
         role(status, process),
         number(process.term.or(process.epoch)),
         number(process.applied),

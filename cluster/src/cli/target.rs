@@ -1,12 +1,21 @@
 //! Which cluster a command addresses: by its data directory or by its file.
+//!
+//! [`DataArgs`] is for commands on its processes, and [`SourceArgs`] for those that read or change its data.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use agora_admin::{Checksums, Members};
-use agora_launcher::fetch_status;
-use agora_process::ClusterFile;
+use agora_admin::internal::with_recorded_changes;
+use agora_admin::{Access, Checksums, INTERRUPTED, Members, listen, time};
+use agora_backup::Archive;
+use agora_db_client::{Database, Schema};
+use agora_launcher::internal::fetch_status;
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use anyhow::Context;
 use clap::Args;
+
+use crate::cli::progress;
 
 pub(super) const DEFAULT_DATA: &str = "data";
 
@@ -22,14 +31,14 @@ pub(super) struct DataArgs {
 
 impl DataArgs {
     pub fn directory(&self) -> anyhow::Result<PathBuf> {
-        let file = self.config.as_deref().map(ClusterFile::read).transpose()?;
+        let file = self.config.as_deref().map(ClusterConfig::read).transpose()?;
         Ok(file.map_or_else(|| self.data.clone(), |file| file.data))
     }
 
     /// The cluster of `--config`, unless a launcher runs it.
     pub async fn without_launcher(&self) -> anyhow::Result<Option<Members<'_>>> {
         let Some(config) = &self.config else { return Ok(None) };
-        match launcher_of(&ClusterFile::read(config)?).await {
+        match launcher_of(&ClusterConfig::read(config)?).await {
             Some(_) => Ok(None),
             None => Members::open(config).map(Some),
         }
@@ -40,14 +49,85 @@ impl DataArgs {
         let Some(config) = &self.config else { return Ok(self.data.clone()) };
         let missing =
             || format!("no launcher runs {} here: use --data, or your orchestrator", config.display());
-        launcher_of(&ClusterFile::read(config)?).await.with_context(missing)
+        launcher_of(&ClusterConfig::read(config)?).await.with_context(missing)
     }
 }
 
 /// A remote cluster's file may name the data directory of an unrelated local one.
-async fn launcher_of(file: &ClusterFile) -> Option<PathBuf> {
+async fn launcher_of(file: &ClusterConfig) -> Option<PathBuf> {
     let status = fetch_status(&file.data, Checksums::Skip).await.ok()?;
     let is_same =
-        status.processes.iter().any(|process| file.host_ports().any(|(.., at)| at == process.host_port()));
+        status.processes.iter().any(|process| file.processes().any(|(.., at)| *at == process.address));
     is_same.then(|| file.data.clone())
+}
+
+#[derive(Debug, Args)]
+pub struct SourceArgs {
+    /// The cluster's data directory [default: data, or the one in the cluster file]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// The cluster file; works from any machine that can reach the cluster [default: the one in the data directory]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// How long to keep retrying while a store is unavailable. It does not limit a transfer.
+    #[arg(long, value_name = "TIME", value_parser = time, default_value = "20s")]
+    pub timeout: Duration,
+}
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl SourceArgs {
+    pub fn new(data: Option<PathBuf>, config: Option<PathBuf>) -> Self {
+        SourceArgs { data, config, timeout: DEFAULT_TIMEOUT }
+    }
+
+    pub async fn cluster_file(&self) -> anyhow::Result<ClusterConfig> {
+        let Some(config) = &self.config else {
+            let data = self.data.clone().unwrap_or_else(|| DEFAULT_DATA.into());
+            // Another cluster may be running at the addresses of a stopped one, as after a restore.
+            fetch_status(&data, Checksums::Skip).await?;
+            return Ok(ClusterConfig::read(&data.join("cluster.toml"))?);
+        };
+        let mut file = ClusterConfig::read(config)?;
+        file.data = self.data.clone().unwrap_or(file.data);
+        // The data directory may be on another machine, or belong to another user.
+        Ok(if file.data.join("cluster.toml").exists() { with_recorded_changes(file)? } else { file })
+    }
+
+    /// Takes a snapshot and runs `work` on it.
+    pub async fn with_snapshot<T: Send + 'static>(
+        &self,
+        doing: Option<&'static str>,
+        work: impl FnOnce(&mut Archive) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let cluster = self.cluster_file().await?;
+        let snapshot = agora_backup::internal::snapshot(&cluster, self.timeout);
+        let archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
+        with_archive(archive, doing, work).await
+    }
+}
+
+/// Runs `work` on a blocking thread. A signal deletes the temporary files and exits.
+pub async fn with_archive<T: Send + 'static>(
+    mut archive: Archive,
+    doing: Option<&'static str>,
+    work: impl FnOnce(&mut Archive) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let (shutdown, scratch) = (listen()?, tempfile::Builder::new().prefix("agora-books-").tempdir());
+    let scratch = scratch.context("can't create a temporary directory")?;
+    archive.set_scratch(scratch.path());
+    let message = doing.map(|doing| progress::of_archive(doing, &archive));
+    let work = shutdown.stop.run_until_cancelled(tokio::task::spawn_blocking(move || work(&mut archive)));
+    let done = match message {
+        Some(message) => progress::show(message, work).await,
+        None => work.await,
+    };
+    drop(scratch);
+    // The blocking task can't be cancelled.
+    done.unwrap_or_else(|| std::process::exit(INTERRUPTED.into()))?
+}
+
+/// A client of one database, with the admin certificate.
+pub fn connect<S: Schema>(file: &ClusterConfig, role: Role) -> anyhow::Result<Database<S>> {
+    Ok(Access::for_cluster(file)?.database(file, role).patient())
 }

@@ -1,33 +1,36 @@
 //! `up`: runs a cluster in the foreground until it is stopped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, belongs_here, standard};
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE};
+use agora_admin::internal::{ClusterStatus, ProcessStatus, belongs_here, lost_quorum, on_disk, standard};
 use agora_admin::{
-    Checksums, ClusterError, Condition, Endpoints, INTERRUPTED, ProcessStatus, certificates, interrupted,
-    listen, out, time,
+    Checksums, Checkup, ClusterError, Condition, Endpoints, INTERRUPTED, interrupted, listen, out, tier_name,
+    time,
 };
 use agora_console::Mode;
-use agora_launcher::{Cluster, READY_WITHIN, StartOptions, check_socket_path, serve_control, supervise};
-use agora_net::Validity;
-use agora_process::{ClusterFile, Tls};
+use agora_launcher::internal::StartOptions;
+use agora_launcher::{Cluster, READY_WITHIN, check_socket_path, serve_control, supervise};
+use agora_net::{HostPort, Validity};
+use agora_process::internal::ClusterConfig;
+use agora_process::{Role, Tls};
 use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::events;
+use crate::cli::console::{check_port, serve_console};
 use crate::cli::request::print_progress;
 use crate::cli::target::DEFAULT_DATA;
-use crate::console::{Source, check_port};
 
 /// Generous, because large databases load slowly and other machines are started separately.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(600);
 /// Progress is printed once startup takes longer than this.
 const PROGRESS_DELAY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -61,18 +64,18 @@ pub struct UpArgs {
 pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
     let stop = &shutdown.stop;
-    let mut options = StartOptions::from_file(cluster_file(&args)?);
+    let mut options = StartOptions::new(cluster_file(&args)?);
     options.shutdown = shutdown.clone();
     check_port(args.console_port)?;
-    check_socket_path(&options.file.data)?;
-    out::warning(options.file.plaintext_warning());
-    let names = wait_for_names(&options.file, args.ready_within.unwrap_or(QUORUM_TIMEOUT));
+    check_socket_path(&options.config.data)?;
+    out::warning(options.config.plaintext_warning());
+    let names = wait_for_names(&options.config, args.ready_within.unwrap_or(QUORUM_TIMEOUT));
     if stop.run_until_cancelled(names).await.is_none() {
         return Ok(interrupted());
     }
-    check_certificates(&options.file)?;
+    check_certificates(&options.config)?;
     let started = std::time::Instant::now();
-    let cluster = Cluster::begin(&options).await?;
+    let cluster = options.begin().await?;
     let mut was_ready = false;
     let all_within = args.ready_within.unwrap_or(READY_WITHIN);
     let enough_within = args.ready_within.unwrap_or(QUORUM_TIMEOUT);
@@ -86,13 +89,13 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         };
         // Only now, so that it can't take a port that a process is about to bind.
         let mode = Mode::Operate(Arc::new(cluster.clone()));
-        let console = Source::Launcher(cluster.clone()).serve(args.console_port.unwrap_or(0), mode).await?;
+        let console = serve_console(cluster.clone(), args.console_port, mode).await?;
         was_ready = true;
-        supervise(&cluster, events::print);
-        let databases = cluster.status_of_databases().await;
+        supervise(&cluster, print_event);
+        let databases = cluster.probe_groups().await;
         announce(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?;
         missing.iter().for_each(|why| out::note(&why.to_string()));
-        stop.run_until_cancelled(events::follow(&cluster, databases)).await;
+        stop.run_until_cancelled(print_events(&cluster, databases)).await;
         anyhow::Ok(())
     };
     let served = served.await;
@@ -113,10 +116,10 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
 
 /// Reports bad certificates now, rather than after a timeout. Only a bad admin certificate is fatal, since
 /// the launcher can reach no process without it.
-fn check_certificates(file: &ClusterFile) -> anyhow::Result<()> {
-    let local = file.host_ports().filter(|(_, name, address)| belongs_here(file, name, address));
+fn check_certificates(file: &ClusterConfig) -> anyhow::Result<()> {
+    let local = file.processes().filter(|(_, name, address)| belongs_here(file, name, address));
     for name in std::iter::once(Tls::ADMIN).chain(local.map(|(_, name, _)| name)) {
-        for validity in certificates::on_disk(file, name) {
+        for validity in on_disk(file, name) {
             match validity {
                 Validity::Invalid(why) if name == Tls::ADMIN => anyhow::bail!(why),
                 Validity::Invalid(why) | Validity::Expiring(why) => {
@@ -130,15 +133,15 @@ fn check_certificates(file: &ClusterFile) -> anyhow::Result<()> {
 }
 
 /// While no process is known to belong here, waits for the host names that do not resolve.
-async fn wait_for_names(file: &ClusterFile, within: Duration) {
+async fn wait_for_names(file: &ClusterConfig, within: Duration) {
     let (deadline, mut warned) = (Instant::now() + within, BTreeSet::new());
     loop {
         let lookups =
-            futures::future::join_all(file.host_ports().map(async |(.., at)| at.resolve().await)).await;
+            futures::future::join_all(file.processes().map(async |(.., at)| at.resolve().await)).await;
         let failures: Vec<_> =
             lookups.into_iter().filter_map(|found| Some(found.err()?.to_string())).collect();
         let is_settled =
-            failures.is_empty() || file.host_ports().any(|(_, name, at)| belongs_here(file, name, &at));
+            failures.is_empty() || file.processes().any(|(_, name, at)| belongs_here(file, name, at));
         let then =
             if is_settled { "taking it for another machine unless it resolves soon" } else { "retrying" };
         for failure in failures {
@@ -153,15 +156,15 @@ async fn wait_for_names(file: &ClusterFile, within: Duration) {
 
 async fn print_progress_if_slow(cluster: &Cluster) {
     tokio::time::sleep(PROGRESS_DELAY).await;
-    print_progress(&cluster.file().data).await;
+    print_progress(&cluster.config().data).await;
 }
 
-fn cluster_file(args: &UpArgs) -> anyhow::Result<ClusterFile> {
+fn cluster_file(args: &UpArgs) -> anyhow::Result<ClusterConfig> {
     let data = args.data.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DATA));
     let last = data.join("cluster.toml");
     let mut file = match (&args.config, args.base_port) {
-        (Some(path), _) => ClusterFile::read(path)?,
-        (None, None) if last.exists() => ClusterFile { data, ..ClusterFile::read(&last)? },
+        (Some(path), _) => ClusterConfig::read(path)?,
+        (None, None) if last.exists() => ClusterConfig { data, ..ClusterConfig::read(&last)? },
         (None, base_port) => standard(base_port.unwrap_or(STANDARD_BASE), data)?,
     };
     if let Some(data) = &args.data {
@@ -198,7 +201,7 @@ async fn announce(
     took: Duration,
     json: bool,
 ) -> anyhow::Result<()> {
-    let status = cluster.status(Checksums::Skip).await;
+    let status = cluster.probe(Checksums::Skip).await;
     let Endpoints { buyer, seller, customer_db, product_db, financial } = cluster.endpoints();
     if json {
         let started = |process: &ProcessStatus| {
@@ -206,7 +209,7 @@ async fn announce(
                 name: process.name.clone(),
                 role: process.role.to_string(),
                 pid: process.pid?,
-                metrics: cluster.file().metrics_url(&process.name, process.address),
+                metrics: cluster.config().metrics_url(&process.name, &process.address),
             })
         };
         let processes = status.processes.iter().filter_map(started).collect();
@@ -224,7 +227,7 @@ async fn announce(
         ("customer database", customer_db.join(" ")),
         ("product database", product_db.join(" ")),
         ("financial service", financial),
-        ("data and logs", cluster.file().data.display().to_string()),
+        ("data and logs", cluster.config().data.display().to_string()),
     ] {
         out::line(&format!("  {what:<18} {at}"));
     }
@@ -238,17 +241,18 @@ async fn announce(
         out::line(&format!("  {:<18} {}", "on other machines", elsewhere.join(" ")));
     }
     let usual = standard(STANDARD_BASE, PathBuf::new())?;
-    if (&cluster.file().buyer, &cluster.file().seller) != (&usual.buyer, &usual.seller) {
+    let is_frontend = |(role, ..): &(Role, &str, &HostPort)| !role.is_group();
+    if cluster.config().processes().filter(is_frontend).ne(usual.processes().filter(is_frontend)) {
         let (buyer, seller) = (buyer.join(","), seller.join(","));
         out::line(&format!(
             "\nThe clients use the default ports. To use this cluster:\n  export \
              AGORA_BUYER_SERVERS={buyer}\n  export AGORA_SELLER_SERVERS={seller}"
         ));
     }
-    if let Some(tls) = &cluster.file().tls {
+    if let Some(tls) = &cluster.config().tls {
         out::line(&format!("\nThe clients need the CA:\n  export AGORA_CA_CERT={}", tls.ca.display()));
     }
-    let data = &cluster.file().data;
+    let data = &cluster.config().data;
     let is_usual = std::path::absolute(DEFAULT_DATA).is_ok_and(|usual| *data == usual);
     let data_flag = if is_usual { String::new() } else { format!(" --data {}", data.display()) };
     out::line(&format!(
@@ -290,6 +294,49 @@ fn concerns(failure: &ClusterError, process: &str) -> bool {
     }
 }
 
+/// Prints an event on standard error, with the time.
+fn print_event(event: &str) {
+    out::note(&format!("{} {event}", humantime::format_rfc3339_seconds(SystemTime::now())));
+}
+
+/// Prints the leader and epoch changes since this status, and quorums lost and regained. Never returns.
+async fn print_events(cluster: &Cluster, mut status: ClusterStatus) {
+    let mut last = BTreeMap::new();
+    loop {
+        for role in Role::GROUPS {
+            let tier = tier_name(role);
+            let Some(now) = group_state(cluster, &status, role).await else { continue };
+            match (last.insert(role, now.clone()), &now) {
+                (Some(before), _) if before == now => {}
+                (None, Ok(_)) => {}
+                (Some(Err(_)), Ok(state)) => print_event(&format!("{tier}: quorum regained; {state}")),
+                (Some(Ok(_)), Ok(state)) => print_event(&format!("{tier}: {state}")),
+                (_, Err(lost)) => print_event(lost),
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        status = cluster.probe_groups().await;
+    }
+}
+
+/// The group's leader or roster, or `Err` without a quorum. `None` during an election.
+async fn group_state(
+    cluster: &Cluster,
+    status: &ClusterStatus,
+    role: Role,
+) -> Option<Result<String, String>> {
+    if lost_quorum(status, &Checkup::default(), role).is_some() {
+        // The remedy depends on whether TLS is the cause.
+        return lost_quorum(status, &Checkup::of_tls(&cluster.config(), status).await, role).map(Err);
+    }
+    let ready = status.processes.iter().filter(|node| node.role == role && node.ready);
+    let node = ready.max_by_key(|node| node.epoch_or_term())?;
+    Some(Ok(match &node.roster {
+        Some(roster) => format!("epoch {}, roster {}", node.epoch?, roster.join(", ")),
+        None => format!("{} is the leader in term {}", node.leader.as_ref()?, node.term?),
+    }))
+}
+
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -310,7 +357,7 @@ mod tests {
             let line = Line::parse_from([&["up", "--data", data][..], more].concat());
             let file = cluster_file(&line.args).unwrap();
             assert_eq!(file.data, directory.path());
-            file.financial.address.port() - 1000
+            file.financial.members[0].address.port() - 1000
         };
         assert_eq!(base(&[]), STANDARD_BASE);
         // The directory has been moved since the file was written.

@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::{Commands, Database, Options, Product, Schema};
-use agora_process::ClusterFile;
-use agora_proto::common::{Code, Idempotency, Refusal};
+use agora_admin::Access;
+use agora_db_client::internal::Product;
+use agora_db_client::{Database, Schema};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
+use agora_proto::common::{Code, Idempotency};
 use agora_proto::message;
-use agora_proto::product::{self, Condition};
-use agora_proto::product_extension::{
-    Command, Details, EditItem, Query, RegisterItem, Response, command, query, response,
+use agora_proto::v1::product::{
+    self, Command, Condition, Details, EditDescribedItem, Query, RegisterDescribedItem, command, query,
+    response,
 };
 use agora_workload::shoppers::{Catalog, Shop};
 use anyhow::{Context, bail};
@@ -44,34 +47,18 @@ const GOODS: [(&str, &str, &str, u64, &str); 7] = [
     ("laptop", "14-inch laptop", "Electronics", 899, "16 GB of memory and a 512 GB SSD.\nWeighs 1.2 kg."),
 ];
 
-/// The product database's calls on item details. The shop's seller has no login that the demo knows.
-enum Items {}
-
-impl Schema for Items {
-    const DATABASE: &'static str = Product::DATABASE;
-    const COMMANDS: Commands = Product::COMMANDS;
-    type Command = Command;
-    type Query = Query;
-    type Response = Response;
-
-    fn refusal(response: &Response) -> Option<&Refusal> {
-        match &response.body {
-            Some(response::Body::Refusal(refusal)) => Some(refusal),
-            _ => None,
-        }
-    }
-}
-
-/// Describes the shop's stock, and adds goods in other categories.
-pub(crate) async fn furnish(file: &ClusterFile, shop: &Shop) -> anyhow::Result<()> {
-    let nodes = file.product.iter().map(|node| (node.name.clone(), node.host_port())).collect();
-    let database = Database::<Items>::new(nodes, Options::default(), agora_net::Dialer::default()).patient();
+/// Describes the shop's stock, and adds goods in other categories. It calls the database, since the shop's seller has
+/// no login that the demo knows.
+pub(crate) async fn furnish(config: &ClusterConfig, shop: &Shop) -> anyhow::Result<()> {
+    let database = Access::default().database::<Product>(config, Role::Product).patient();
     let deadline = Instant::now() + TIMEOUT;
     let seller_id = shop.seller(&mut StdRng::seed_from_u64(0)).context("the shop has no seller")?;
     let list =
-        query::Body::ListItemsOfSeller(product::ListItemsOfSeller { seller_id, limit: 100, after: None });
-    let listed = database.query(&message!(Query { body: Some(list) }), deadline).await?;
-    let Some(response::Body::ItemPage(page)) = listed.body else { bail!("unexpected response: {listed:?}") };
+        query::Body::ListDescribedItems(product::ListItemsOfSeller { seller_id, limit: 100, after: None });
+    let listed = database.query(&Query::from(list), deadline).await?;
+    let Some(response::Body::DescribedItemPage(page)) = listed.body else {
+        bail!("unexpected response: {listed:?}")
+    };
     let edits = page.items.into_iter().filter_map(|listed| describe(&listed.item?));
     for body in edits.chain(new_goods(seller_id)) {
         execute(&database, body, deadline).await?;
@@ -79,12 +66,12 @@ pub(crate) async fn furnish(file: &ClusterFile, shop: &Shop) -> anyhow::Result<(
     Ok(())
 }
 
-async fn execute(database: &Database<Items>, body: command::Body, deadline: Instant) -> anyhow::Result<()> {
+async fn execute(database: &Database<Product>, body: command::Body, deadline: Instant) -> anyhow::Result<()> {
     loop {
         let [key, fingerprint] = rand::random::<[[u8; 32]; 2]>().map(|hash| hash.to_vec().into());
         let idempotency = Some(Idempotency { key, fingerprint });
         let command = message!(Command { idempotency, body: Some(body.clone()) });
-        match Items::refusal(&database.execute(&command, deadline).await?) {
+        match Product::refusal(&database.execute(&command, deadline).await?) {
             None => return Ok(()),
             // A new cluster raises its version only once every node has reported.
             Some(refusal) if refusal.code() == Code::Unavailable && Instant::now() < deadline => {
@@ -102,7 +89,7 @@ fn picture(name: &str) -> String {
 
 fn describe(item: &product::Item) -> Option<command::Body> {
     let (word, feature, description) = RANGES.iter().find(|(word, ..)| item.name.ends_with(word))?;
-    Some(command::Body::EditItem(message!(EditItem {
+    Some(command::Body::EditDescribedItem(message!(EditDescribedItem {
         item: Some(product::EditItem { seller_id: item.seller_id, item: item.id, ..Default::default() }),
         title: Some(format!("{} {feature}", item.name)),
         description: Some((*description).to_owned()),
@@ -126,7 +113,7 @@ fn new_goods(seller_id: u64) -> [command::Body; GOODS.len()] {
             description: description.into(),
             image_url: picture(name)
         });
-        command::Body::RegisterItem(message!(RegisterItem {
+        command::Body::RegisterDescribedItem(message!(RegisterDescribedItem {
             item: Some(item),
             details: Some(details),
             category_name: category.into(),

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use agora_admin::{Access, Checksums, Verdict, compare};
+use agora_admin::internal::compare;
+use agora_admin::{Access, Checksums, Verdict};
 use agora_clients::model::Page;
-use agora_db_client::{Database, Options, Product};
+use agora_db_client::internal::Product;
 use agora_launcher::Cluster;
 use agora_process::Role;
-use agora_proto::product::{GetTotals, Query, Totals, query, response};
+use agora_proto::v1::product::{GetTotals, Query, Totals, query, response};
 use anyhow::{Context, bail, ensure};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -126,10 +127,8 @@ async fn charges(cluster: &Cluster, books: &Books) -> anyhow::Result<agora_clien
 }
 
 async fn totals(cluster: &Cluster, books: &Books) -> anyhow::Result<Totals> {
-    let nodes = cluster.file().product.iter().map(|node| (node.name.clone(), node.host_port())).collect();
-    let database =
-        Database::<Product>::new(nodes, Options::default(), agora_net::Dialer::default()).patient();
-    let question = Query { body: Some(query::Body::GetTotals(GetTotals {})) };
+    let database = Access::default().database::<Product>(&cluster.config(), Role::Product).patient();
+    let question = Query::from(query::Body::GetTotals(GetTotals {}));
     let answer = database.query(&question, std::time::Instant::now() + QUERY_TIMEOUT).await?;
     let Some(response::Body::Totals(totals)) = answer.body else { bail!("unexpected response: {answer:?}") };
     let sum = totals.units_on_sale + totals.units_reserved + totals.units_sold;
@@ -152,10 +151,10 @@ async fn ratings(books: &Books, cast: &Cast) -> anyhow::Result<()> {
 }
 
 async fn replicas(cluster: &Cluster, role: Role) -> anyhow::Result<String> {
-    let members = cluster.file().processes().filter(|(of, _, _)| *of == role).count();
+    let members = cluster.config().endpoints(role).len();
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
-        let verdict = compare(&cluster.status(Checksums::Compute).await, role);
+        let verdict = compare(&cluster.probe(Checksums::Compute).await, role);
         match verdict {
             Verdict::Agree { nodes, checksum, .. } if nodes == members => return Ok(checksum),
             Verdict::Differ { detail } => bail!("they differ: {detail}"),

@@ -194,10 +194,10 @@ impl<'a> Story<'a> {
     }
 
     fn frontend_at(&self, url: &str) -> anyhow::Result<String> {
-        let file = self.cluster.file();
+        let file = self.cluster.config();
         let mut frontends = file.buyer.iter().chain(&file.seller);
         let at =
-            frontends.find(|frontend| url.trim_end_matches('/').ends_with(&frontend.host_port().to_string()));
+            frontends.find(|frontend| url.trim_end_matches('/').ends_with(&frontend.address.to_string()));
         at.map(|frontend| frontend.name.clone()).with_context(|| format!("no frontend is at {url}"))
     }
 
@@ -319,7 +319,7 @@ impl<'a> Story<'a> {
 
     pub async fn lose_all_databases(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("The power fails: all nodes of both databases die at the same moment");
-        let file = self.cluster.file();
+        let file = self.cluster.config();
         let nodes: Vec<String> =
             file.customer.iter().chain(&file.product).map(|node| node.name.clone()).collect();
         let killing = async { Ok(try_join_all(nodes.iter().map(|name| self.cluster.kill(name))).await?) };
