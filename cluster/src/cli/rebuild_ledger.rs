@@ -29,7 +29,7 @@ pub async fn rebuild(source: &SourceArgs) -> anyhow::Result<ExitCode> {
     let witness = prober.any_purchase(&file, source.timeout).await;
     let (ledger, runtime) = (connect(&file, Role::Financial)?, Handle::current());
     let rebuilt = source.with_snapshot(Some("rebuilding the ledger"), move |archive| {
-        Books::read(archive)?.rebuild_ledger(&ledger, witness.as_deref(), &runtime)
+        Books::read(archive)?.rebuild(&ledger, witness.as_deref(), &runtime)
     });
     let context = "the ledger is not rebuilt yet, so run this command again";
     let Rebuilt { added, known, conflicting, voided, refunds, .. } = rebuilt.await.context(context)?;

@@ -1,15 +1,20 @@
-//! The released forms that take or return a [`ClusterFile`].
+//! The released forms that take or return a [`ClusterFile`], and the released schema of the ledger.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
+use agora_db_client::{Commands, Database, Schema};
 use agora_process::ClusterFile;
+use agora_proto::common::Refusal;
+use agora_proto::ledger::response::Body;
+use agora_proto::ledger::{Command, Query, Response};
 use anyhow::Result;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Archive, Progress, internal};
+use crate::{Archive, Books, Progress, Rebuilt, internal};
 
 /// Backs a running cluster up into a new file of mode 0600, and returns its size. The file appears complete or not at all.
 pub async fn backup(
@@ -45,5 +50,34 @@ impl Archive {
     /// The configuration of the cluster that was backed up. Fails if it is unreadable or invalid.
     pub fn config(&mut self) -> Result<ClusterFile> {
         self.cluster_config().map(Into::into)
+    }
+}
+
+/// The ledger's group, for a [`Database`] client with the admin certificate.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum LedgerSchema {}
+
+impl Schema for LedgerSchema {
+    const DATABASE: &'static str = "financial";
+    const COMMANDS: Commands = Commands::ToTheLeader;
+    type Command = Command;
+    type Query = Query;
+    type Response = Response;
+
+    fn refusal(response: &Response) -> Option<&Refusal> {
+        if let Some(Body::Refusal(refusal)) = &response.body { Some(refusal) } else { None }
+    }
+}
+
+impl Books {
+    /// Adds the books' charges, voids and refunds to the running ledger, with the `witness` as the last charge. Blocks.
+    pub fn rebuild_ledger(
+        &self,
+        ledger: &Database<LedgerSchema>,
+        witness: Option<&str>,
+        runtime: &Handle,
+    ) -> Result<Rebuilt> {
+        self.rebuild(&ledger.cast(), witness, runtime)
     }
 }

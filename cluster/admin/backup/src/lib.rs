@@ -26,9 +26,9 @@ mod transfer;
 pub use archive::{Archive, Section};
 pub use audit::{Audit, Mismatch, MismatchKind};
 pub use books::Books;
-pub use compat::{backup, backup_to_stream, restore, snapshot};
+pub use compat::{LedgerSchema, backup, backup_to_stream, restore, snapshot};
 pub use export::{Format, Table, export};
-pub use rebuild::{LedgerSchema, Rebuilt};
+pub use rebuild::Rebuilt;
 pub use restore::check_target;
 pub use transfer::Progress;
 

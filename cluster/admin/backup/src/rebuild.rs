@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::{Commands, Database, Schema};
+use agora_db_client::Database;
+use agora_db_client::internal::Ledger;
 use agora_group::catch_history_failure;
 use agora_ledger::call::{self, IMPORTED_MAX};
-use agora_proto::common::Refusal;
 use agora_proto::ledger::response::Body;
-use agora_proto::ledger::{Charge, Command, Query, Response};
+use agora_proto::ledger::{Charge, Command};
 use agora_proto::v1::customer::{Purchase, PurchaseState, RefundStep};
 use agora_proto::v1::product::ReservationState;
 use anyhow::bail;
@@ -16,23 +16,6 @@ use tokio::runtime::Handle;
 use crate::books::{Books, refund_terms};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The ledger's group, for a [`Database`] client with the admin certificate.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum LedgerSchema {}
-
-impl Schema for LedgerSchema {
-    const DATABASE: &'static str = "financial";
-    const COMMANDS: Commands = Commands::ToTheLeader;
-    type Command = Command;
-    type Query = Query;
-    type Response = Response;
-
-    fn refusal(response: &Response) -> Option<&Refusal> {
-        if let Some(Body::Refusal(refusal)) = &response.body { Some(refusal) } else { None }
-    }
-}
 
 /// How many purchases fall into each case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,9 +40,10 @@ impl Books {
     ///
     /// # Errors
     /// The ledger is unavailable, or the temporary files are unreadable. What was done stays.
-    pub fn rebuild_ledger(
+    #[doc(hidden)]
+    pub fn rebuild(
         &self,
-        ledger: &Database<LedgerSchema>,
+        ledger: &Database<Ledger>,
         witness: Option<&str>,
         runtime: &Handle,
     ) -> anyhow::Result<Rebuilt> {
@@ -67,7 +51,7 @@ impl Books {
             .block_on(ledger.execute(&command, Instant::now() + TIMEOUT))?
             .body
         {
-            Some(Body::Refusal(refusal)) => bail!(refusal),
+            Some(Body::Refusal(refusal) | Body::UnknownCall(refusal)) => bail!(refusal),
             body => Ok(body),
         };
         catch_history_failure(|| {
