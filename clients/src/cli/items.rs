@@ -3,10 +3,9 @@
 use serde_json::json;
 
 use super::failure::CliError;
-use super::key_values::key_values;
 use super::output::Output;
 use super::paging::{Paging, more};
-use super::table::{Column, printable, table};
+use super::table::{Column, key_values, printable, table};
 use crate::model::{DetailedItem, Rating};
 use crate::{Client, Error, Role, SellerClient};
 

@@ -1,5 +1,4 @@
-//! The last answered call, saved beside the login session. The next command continues its client session,
-//! which frees the call's record. Without the file a command just starts a new session.
+//! What a command saves about its last call for the next command, beside the login session.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,6 +9,8 @@ use agora_proto::system::Sequence;
 use super::program::Metadata;
 use super::session_file::{SessionFile, read_state, replace};
 
+/// The last answered call. The next command continues its client session, which frees the call's record. Without the
+/// file a command just starts a new session.
 pub(super) struct LastCall {
     path: Option<PathBuf>,
 }
@@ -32,6 +33,28 @@ impl LastCall {
     pub fn save(&self, sessions: &SessionPool) {
         if let Some((path, last)) = self.path.as_ref().zip(sessions.take_idle()) {
             drop(replace(path, last.new_key().as_bytes()));
+        }
+    }
+}
+
+/// The frontend that last responded, so that the next command need not rediscover which ones hang.
+/// Best effort: I/O errors are ignored.
+pub(super) struct LastFrontend {
+    path: Option<PathBuf>,
+}
+
+impl LastFrontend {
+    pub fn beside(session: &SessionFile, metadata: &Metadata) -> Self {
+        LastFrontend { path: session.beside(&format!("{}-last-frontend", metadata.name)).ok() }
+    }
+
+    pub fn url(&self) -> Option<String> {
+        read_state(self.path.as_ref()?).ok()
+    }
+
+    pub fn save(&self, url: &str) {
+        if let Some(path) = self.path.as_ref().filter(|_| self.url().as_deref() != Some(url)) {
+            drop(replace(path, url.as_bytes()));
         }
     }
 }

@@ -35,6 +35,12 @@ pub(super) fn printable(text: &str) -> String {
     text.chars().map(|c| if is_unsafe(c) { '\u{fffd}' } else { c }).collect()
 }
 
+/// Formats a record as aligned name-value lines.
+pub(super) fn key_values(pairs: &[(&str, String)]) -> String {
+    let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    pairs.iter().map(|(name, value)| format!("{name:width$}  {}\n", printable(value))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

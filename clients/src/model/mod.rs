@@ -10,7 +10,6 @@ mod page;
 mod problem;
 mod purchase;
 mod rating;
-mod sale;
 mod text;
 
 pub(crate) use account::{AccountCreated, Credentials, OpenedSession};
@@ -31,7 +30,6 @@ pub use order::{
 pub use page::{Page, Search, Sort, TextSearch};
 pub(crate) use problem::Problem;
 pub(crate) use purchase::MakePurchase;
-pub use purchase::{Card, Purchase, PurchaseLine, PurchasePage};
+pub use purchase::{Card, Purchase, PurchaseLine, PurchasePage, Sale, SalePage};
 pub(crate) use rating::GiveFeedback;
 pub use rating::{Feedback, Rating, Vote};
-pub use sale::{Sale, SalePage};

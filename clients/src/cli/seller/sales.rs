@@ -4,11 +4,10 @@ use serde_json::json;
 
 use crate::SellerClient;
 use crate::cli::failure::CliError;
-use crate::cli::key_values::key_values;
 use crate::cli::orders::{ship_to, state_cells};
 use crate::cli::output::Output;
 use crate::cli::paging::{Paging, more};
-use crate::cli::table::{Column, table};
+use crate::cli::table::{Column, key_values, table};
 use crate::model::{DetailedSale, LineStatus};
 
 pub(super) async fn list(
