@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agora_admin::internal::{ClusterStatus, compare};
 use agora_checker::history::{ItemSeen, PurchaseSeen};
 use agora_checker::people::{People, Person};
 use agora_checker::readings::{
@@ -10,15 +11,15 @@ use agora_checker::readings::{
 };
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
-use agora_cluster::{Checksums, ClusterStatus, Verdict, compare};
-use agora_db_client::{Commands, Customer, Database, Product, Schema};
+use agora_cluster::{Checksums, Verdict};
+use agora_db_client::Database;
+use agora_db_client::internal::{Customer, Product};
 use agora_net::Dialer;
 use agora_process::{Role, Tls};
-use agora_proto::common::Refusal;
-use agora_proto::customer::{self, GetUnfinished};
-use agora_proto::product::{GetTotals, Query, query, response};
-use agora_proto::{message, orders};
-use agora_workload::canary::connect;
+use agora_proto::v1::customer::query::Body;
+use agora_proto::v1::customer::{self, GetUnfinished};
+use agora_proto::v1::product::{GetTotals, Query, query, response};
+use agora_workload::internal::connect;
 use anyhow::{Context, bail};
 use futures::future::join_all;
 use serde::Deserialize;
@@ -66,24 +67,6 @@ struct Payments {
     refunded: Sum,
 }
 
-/// The customer database's calls on orders.
-enum Orders {}
-
-impl Schema for Orders {
-    const DATABASE: &'static str = Customer::DATABASE;
-    const COMMANDS: Commands = Customer::COMMANDS;
-    type Command = orders::Command;
-    type Query = orders::Query;
-    type Response = orders::Response;
-
-    fn refusal(response: &Self::Response) -> Option<&Refusal> {
-        match &response.body {
-            Some(orders::response::Body::Refusal(refusal)) => Some(refusal),
-            _ => None,
-        }
-    }
-}
-
 pub struct Collector {
     cluster: Subject,
     customer: Database<Customer>,
@@ -94,7 +77,7 @@ pub struct Collector {
 impl Collector {
     /// `converge_within` limits the wait for replicas to reach one position.
     pub fn new(cluster: Subject, converge_within: Duration) -> anyhow::Result<Self> {
-        let (customer, product) = (connect(&cluster.file())?, connect(&cluster.file())?);
+        let (customer, product) = (connect(&cluster.config())?, connect(&cluster.config())?);
         Ok(Collector { cluster, customer, product, converge_within })
     }
 
@@ -103,8 +86,8 @@ impl Collector {
     pub async fn settle(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + RESERVATIONS_WITHIN;
         while (self.totals().await?.reservations_held > 0
-            || self.unfinished().await? > 0
-            || self.unfinished_refunds().await? > 0)
+            || self.unfinished("purchases", Body::GetUnfinished).await? > 0
+            || self.unfinished("refunds", Body::GetUnfinishedRefunds).await? > 0)
             && Instant::now() < deadline
         {
             sleep(POLL_INTERVAL).await;
@@ -112,24 +95,12 @@ impl Collector {
         Ok(())
     }
 
-    async fn unfinished(&self) -> anyhow::Result<u64> {
-        let query = customer::Query { body: Some(customer::query::Body::GetUnfinished(GetUnfinished {})) };
+    async fn unfinished(&self, what: &str, query: fn(GetUnfinished) -> Body) -> anyhow::Result<u64> {
         let deadline = std::time::Instant::now() + CALL_WITHIN;
-        let response = self.customer.query(&query, deadline).await;
-        match response.context("can't read the customer database's purchases")?.body {
+        let response = self.customer.query(&query(GetUnfinished {}).into(), deadline).await;
+        match response.with_context(|| format!("can't read the customer database's {what}"))?.body {
             Some(customer::response::Body::Unfinished(unfinished)) => Ok(unfinished.purchases),
-            other => bail!("unexpected response to the customer database's purchases query: {other:?}"),
-        }
-    }
-
-    async fn unfinished_refunds(&self) -> anyhow::Result<u64> {
-        let body = Some(orders::query::Body::GetUnfinishedRefunds(GetUnfinished {}));
-        let deadline = std::time::Instant::now() + CALL_WITHIN;
-        let response =
-            self.customer.cast::<Orders>().query(&message!(orders::Query { body }), deadline).await;
-        match response.context("can't read the customer database's refunds")?.body {
-            Some(orders::response::Body::Unfinished(unfinished)) => Ok(unfinished.purchases),
-            other => bail!("unexpected response to the customer database's refunds query: {other:?}"),
+            other => bail!("unexpected response to the customer database's {what} query: {other:?}"),
         }
     }
 
@@ -150,7 +121,7 @@ impl Collector {
                 state
             }
         };
-        let has_lone_ledger = self.cluster.file().endpoints(Role::Financial).len() == 1;
+        let has_lone_ledger = self.cluster.config().endpoints(Role::Financial).len() == 1;
         let groups = Role::GROUPS.into_iter().filter(|role| *role != Role::Financial || !has_lone_ledger);
         state.readings.replicas = join_all(groups.map(|role| self.replicas(role))).await;
         state
@@ -186,7 +157,7 @@ impl Collector {
     }
 
     async fn totals(&self) -> anyhow::Result<Totals> {
-        let query = Query { body: Some(query::Body::GetTotals(GetTotals {})) };
+        let query = Query::from(query::Body::GetTotals(GetTotals {}));
         let deadline = std::time::Instant::now() + CALL_WITHIN;
         let response =
             self.product.query(&query, deadline).await.context("can't read the product database's totals")?;
@@ -205,7 +176,7 @@ impl Collector {
 
     async fn ledger(&self) -> anyhow::Result<Payments> {
         let url = format!("{}/ledger", self.cluster.endpoints().financial.trim_end_matches('/'));
-        let credentials = self.cluster.file().credentials(Tls::ADMIN)?;
+        let credentials = self.cluster.config().credentials(Tls::ADMIN)?;
         let http =
             Dialer::new(credentials.as_ref(), Role::Financial.into()).http().timeout(CALL_WITHIN).build()?;
         let answer = http.get(url).send().await.and_then(reqwest::Response::error_for_status);
@@ -213,10 +184,10 @@ impl Collector {
     }
 
     async fn replicas(&self, role: Role) -> ReplicaReading {
-        let nodes = self.cluster.file().endpoints(role).len();
+        let nodes = self.cluster.config().endpoints(role).len();
         let deadline = Instant::now() + self.converge_within;
         let state = loop {
-            let status = self.cluster.status(Checksums::Compute).await.ok();
+            let status = self.cluster.probe(Checksums::Compute).await.ok();
             let detail =
                 || status.as_ref().map_or_else(|| "no node responds".into(), |it| positions(it, role));
             match status.as_ref().map_or(Verdict::Silent, |status| compare(status, role)) {
@@ -315,7 +286,7 @@ async fn purchases(
 
 #[cfg(test)]
 mod tests {
-    use agora_cluster::ProcessStatus;
+    use agora_admin::internal::ProcessStatus;
 
     use super::*;
 

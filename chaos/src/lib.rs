@@ -16,6 +16,7 @@ macro_rules! say {
 mod arguments;
 mod cli;
 mod collect;
+mod compat;
 pub mod faults;
 mod liveness;
 pub mod report;

@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 
 use agora_checker::check::Check;
 use agora_checker::history::{Action, Event, Recorder};
-use agora_process::{ClusterFile, Role};
-use agora_workload::canary::{Canary, connect};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_workload::gaps::Gaps;
+use agora_workload::internal::{Canary, connect};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -60,9 +61,9 @@ pub(crate) struct Canaries {
 }
 
 impl Canaries {
-    pub fn start(file: &ClusterFile, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
+    pub fn start(config: &ClusterConfig, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
         let mut canaries = Canaries { successes: Vec::new(), tasks: JoinSet::new() };
-        let (customer, product) = (Canary::Customer(connect(file)?), Canary::Product(connect(file)?));
+        let (customer, product) = (Canary::Customer(connect(config)?), Canary::Product(connect(config)?));
         for (role, canary) in [(Role::Customer, customer), (Role::Product, product)] {
             let successes = Successes::default();
             canaries.tasks.spawn(write(canary, Arc::clone(recorder), Arc::clone(&successes)));
@@ -90,12 +91,12 @@ async fn write(canary: Canary, recorder: Arc<Recorder>, successes: Successes) {
     }
 }
 
-pub(crate) fn check(file: &ClusterFile, writes: &[Writes], bars: &[Bar], run: Range<u64>) -> Check {
+pub(crate) fn check(config: &ClusterConfig, writes: &[Writes], bars: &[Bar], run: Range<u64>) -> Check {
     let (mut examined, mut wrong, mut longest) = (0, Vec::new(), 0);
     let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();
     for Writes { what, needs, successes } in writes {
         let gaps = Gaps::new(successes.iter().copied(), run.start, run.end);
-        for span in connected(file, needs, bars, &run) {
+        for span in connected(config, needs, bars, &run) {
             for (_, gap) in gaps.overlapping(span.start, span.end) {
                 let (from, to) = (gap.from.max(span.start), gap.to.min(span.end));
                 examined += 1;
@@ -123,11 +124,11 @@ fn hit_until(bar: &Bar) -> u64 {
 }
 
 /// The spans in which faults spare a majority of each of these databases, and one of each of these frontends.
-fn connected(file: &ClusterFile, tiers: &[Role], bars: &[Bar], run: &Range<u64>) -> Vec<Range<u64>> {
+fn connected(config: &ClusterConfig, tiers: &[Role], bars: &[Bar], run: &Range<u64>) -> Vec<Range<u64>> {
     let (mut spare, mut changes) = (Vec::new(), Vec::new());
     for (index, tier) in tiers.iter().enumerate() {
         let names: Vec<_> =
-            file.processes().filter(|(role, ..)| role == tier).map(|(_, name, _)| name).collect();
+            config.processes().filter(|(role, ..)| role == tier).map(|(_, name, _)| name).collect();
         let needed = if matches!(tier, Role::Customer | Role::Product) { names.len() / 2 + 1 } else { 1 };
         spare.push(names.len() as i64 - needed as i64);
         // A process has one fault at a time.
@@ -170,8 +171,8 @@ mod tests {
     }
 
     fn is_violated(writes: &[Writes], bars: &[Bar]) -> bool {
-        let file = agora_cluster::standard(7000, "data".into()).unwrap();
-        check(&file, writes, bars, 0..30 * SECOND).broken()
+        let config = agora_admin::internal::standard(7000, "data".into()).unwrap();
+        check(&config, writes, bars, 0..30 * SECOND).broken()
     }
 
     fn product(seconds: &[u64]) -> [Writes; 1] {

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use agora_checker::check::{Check, check_final_state, check_history};
 use agora_checker::history::Recorder;
 use agora_checker::people::People;
-use agora_process::{ClusterFile, Shutdown};
-use agora_workload::canary::connect;
+use agora_process::Shutdown;
+use agora_process::internal::ClusterConfig;
+use agora_workload::internal::connect;
 use anyhow::Context;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -168,13 +169,13 @@ async fn record_phases(
     let set_up =
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
-        Ok(workload) => workload.with_operator(&connect(&cluster.file())?),
-        Err(error) => return Ok(Recording::without_faults(cluster.file(), origin, recorder, &error)),
+        Ok(workload) => workload.operated_through(connect(&cluster.config())?),
+        Err(error) => return Ok(Recording::without_faults(cluster.config(), origin, recorder, &error)),
     };
     let people = workload.people();
     let mut backups = (plan.kind == Kind::Backup).then(Backups::new).transpose()?;
 
-    let canaries = Canaries::start(&cluster.file(), &recorder)?;
+    let canaries = Canaries::start(&cluster.config(), &recorder)?;
     let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
     let timeline = Arc::new(Timeline::new(origin, progress.listener()));
     let from_ns = recorder.now_ns();
@@ -191,8 +192,8 @@ async fn record_phases(
     let watching = CancellationToken::new();
     let observing = tokio::spawn(observe(cluster.clone(), Arc::clone(&timeline), watching.clone()));
     let backing_up = async {
-        let (backups, file) = (backups.as_mut()?, cluster.file());
-        interrupt.run_until_cancelled(backups.take(&file, arguments.length(), &recorder)).await
+        let (backups, config) = (backups.as_mut()?, cluster.config());
+        interrupt.run_until_cancelled(backups.take(&config, arguments.length(), &recorder)).await
     };
     let injecting = run_fault_phase(cluster, &injector, schedule, workload, arguments, interrupt, &recorder);
     let (phase, _) = tokio::join!(injecting, backing_up);
@@ -206,7 +207,7 @@ async fn record_phases(
         recorder,
         timeline,
         people,
-        file: cluster.file(),
+        config: cluster.config(),
         writes: canaries.stop(),
         checks,
         backups,
@@ -229,7 +230,7 @@ struct Recording {
     recorder: Arc<Recorder>,
     timeline: Arc<Timeline>,
     people: People,
-    file: Arc<ClusterFile>,
+    config: Arc<ClusterConfig>,
     /// The canaries' acknowledged writes.
     writes: Vec<Writes>,
     /// Checks made during the run.
@@ -246,7 +247,7 @@ struct Recording {
 impl Recording {
     /// For a failed workload setup. Its history is still checked, since a violation may be the cause.
     fn without_faults(
-        file: Arc<ClusterFile>,
+        config: Arc<ClusterConfig>,
         origin: Instant,
         recorder: Arc<Recorder>,
         why: &anyhow::Error,
@@ -256,7 +257,7 @@ impl Recording {
             recorder,
             timeline: Arc::new(Timeline::new(origin, |_| {})),
             people: People::default(),
-            file,
+            config,
             writes: Vec::new(),
             checks: Vec::new(),
             backups: None,
@@ -321,7 +322,7 @@ impl Recording {
             recorder,
             timeline,
             people,
-            file,
+            config,
             mut writes,
             mut checks,
             backups,
@@ -353,7 +354,7 @@ impl Recording {
         if arguments.size().pause_max <= liveness::THINK_TIME_MAX {
             writes.extend(Writes::of_clients(&history));
         }
-        checks.extend(kept_running.then(|| liveness::check(&file, &writes, &bars, from_ns..until_ns)));
+        checks.extend(kept_running.then(|| liveness::check(&config, &writes, &bars, from_ns..until_ns)));
         let availability = Availability::of(&history, &bars, from_ns, until_ns);
         // The final power cut does not count: the workload has stopped by then.
         let is_fault = |bar: &&Bar| bar.from_ns < until_ns;

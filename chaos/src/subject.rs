@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_admin::internal::ClusterStatus;
 use agora_cluster::{
-    Checksums, Cluster, ClusterError, ClusterStatus, Condition, ControlError, Endpoints, Exit, Life,
-    RunningCluster, Wanted,
+    Checksums, Cluster, ClusterError, Condition, ControlError, Endpoints, Exit, Life, RunningCluster, Wanted,
 };
-use agora_process::{ClusterFile, Tls};
+use agora_process::Tls;
+use agora_process::internal::ClusterConfig;
 
 /// A cluster under test.
 #[derive(Clone, Debug)]
@@ -45,46 +46,45 @@ impl SubjectError {
 }
 
 impl Subject {
-    /// The cluster file.
-    #[must_use]
-    pub fn file(&self) -> Arc<ClusterFile> {
+    /// The current configuration.
+    pub(crate) fn config(&self) -> Arc<ClusterConfig> {
         match self {
-            Subject::Own(cluster) => cluster.file(),
-            Subject::Running(cluster) => cluster.file(),
+            Subject::Own(cluster) => cluster.config(),
+            Subject::Running(cluster) => cluster.config(),
         }
     }
 
     /// The URLs for clients.
     #[must_use]
     pub fn endpoints(&self) -> Endpoints {
-        Endpoints::of(&self.file())
+        Endpoints::for_cluster(&self.config())
     }
 
     /// The CA that its clients must trust, if TLS is on.
     pub(crate) fn ca_cert(&self) -> Option<PathBuf> {
-        self.file().tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca)
+        self.config().tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca)
     }
 
     /// The log directory.
     #[must_use]
     pub fn logs(&self) -> PathBuf {
-        self.file().data.join("logs")
+        self.config().data.join("logs")
     }
 
     /// The names of all processes.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        self.file().processes().map(|(_, name, _)| name.to_owned()).collect()
+        self.config().processes().map(|(_, name, _)| name.to_owned()).collect()
     }
 
     /// Returns the status of every process.
     ///
     /// # Errors
     /// The launcher does not respond.
-    pub async fn status(&self, checksums: Checksums) -> Result<ClusterStatus, SubjectError> {
+    pub(crate) async fn probe(&self, checksums: Checksums) -> Result<ClusterStatus, SubjectError> {
         match self {
-            Subject::Own(cluster) => Ok(cluster.status(checksums).await),
-            Subject::Running(cluster) => Ok(cluster.status(checksums).await?),
+            Subject::Own(cluster) => Ok(cluster.probe(checksums).await),
+            Subject::Running(cluster) => Ok(cluster.probe(checksums).await?),
         }
     }
 
@@ -182,7 +182,7 @@ impl Subject {
         match self {
             Subject::Own(cluster) => Ok(died_of_own(cluster)),
             Subject::Running(cluster) => {
-                let status = cluster.status(Checksums::Skip).await?;
+                let status = cluster.probe(Checksums::Skip).await?;
                 Ok(status.processes.into_iter().filter_map(|it| Some((it.name, it.died?))).collect())
             }
         }
@@ -234,7 +234,7 @@ impl Subject {
     }
 
     async fn is(&self, name: &str, condition: Condition) -> bool {
-        let status = self.status(Checksums::Skip).await;
+        let status = self.probe(Checksums::Skip).await;
         status.is_ok_and(|status| {
             status.processes.iter().any(|it| it.name == name && it.condition == condition)
         })

@@ -12,7 +12,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, ensure};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{major, minor};
@@ -44,11 +45,12 @@ pub(crate) struct Mounted(pub Disks);
 
 impl Mounted {
     /// Mounts a new image at each data directory.
-    pub fn create(file: &ClusterFile) -> io::Result<Self> {
+    pub fn create(config: &ClusterConfig) -> io::Result<Self> {
         let mut mounted = Mounted::default();
-        for (_, name, _) in file.processes().filter(|(role, ..)| !matches!(role, Role::Buyer | Role::Seller))
+        for (_, name, _) in
+            config.processes().filter(|(role, ..)| !matches!(role, Role::Buyer | Role::Seller))
         {
-            let disk = Disk::create(std::path::absolute(file.data_of(name))?)?;
+            let disk = Disk::create(std::path::absolute(config.data_of(name))?)?;
             mounted.0.0.insert(name.to_owned(), Arc::new(Mutex::new(disk)));
         }
         Ok(mounted)

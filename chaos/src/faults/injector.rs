@@ -203,7 +203,7 @@ impl Injector {
 
     /// The processes that may be hit now.
     async fn candidates(&self, target: Target) -> Vec<String> {
-        let Ok(status) = self.cluster.status(Checksums::Skip).await else { return Vec::new() };
+        let Ok(status) = self.cluster.probe(Checksums::Skip).await else { return Vec::new() };
         let hit = self.hit.lock().clone();
         let is_member = |role| target.role().is_none_or(|wanted| wanted == role);
         let members: Vec<_> = status.processes.iter().filter(|process| is_member(process.role)).collect();
@@ -350,7 +350,7 @@ impl Injector {
             Means::Pause => self.cluster.pause(name).await?,
             Means::Wipe => {
                 self.kill(name).await?;
-                let data = self.cluster.file().data_of(name);
+                let data = self.cluster.config().data_of(name);
                 let deleted = tokio::fs::remove_dir_all(data).await;
                 deleted.map_err(|error| InjectError::Wipe { process: name.to_owned(), error })?;
             }
@@ -394,7 +394,7 @@ impl Injector {
 
     /// Writes or clears a process's sabotage file.
     async fn sabotage(&self, name: &str, settings: &str) -> Result<(), InjectError> {
-        let directory = self.cluster.file().data.join("sabotage");
+        let directory = self.cluster.config().data.join("sabotage");
         let write = |()| tokio::fs::write(directory.join(name), settings);
         let written = tokio::fs::create_dir_all(&directory).and_then(write).await;
         written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })

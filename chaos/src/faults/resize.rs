@@ -33,7 +33,7 @@ impl Injector {
                 break;
             }
             for role in Role::GROUPS {
-                let size = cluster.file().endpoints(role).len();
+                let size = cluster.config().endpoints(role).len();
                 let wants_to_grow = if round < 2 { round == 0 } else { rng.random() };
                 let grows = size <= *SIZES.start() || wants_to_grow && size < *SIZES.end();
                 let change = async {
@@ -60,7 +60,7 @@ impl Injector {
     }
 
     async fn grow(&self, cluster: &Cluster, role: Role) -> Result<String, ClusterError> {
-        let name = format!("{role}-{}", cluster.file().next_member_id(role) + 1);
+        let name = format!("{role}-{}", cluster.config().next_member_id(role) + 1);
         // The launcher discards a new node that dies before it has joined.
         self.hit.lock().insert(name.clone());
         cluster.add_node(role, Some(name.clone()), self.ready_within).await?;
@@ -79,7 +79,8 @@ impl Injector {
 
     /// Marks a member as hit for good, unless the others would lack a majority.
     fn claim_removable(&self, cluster: &Cluster, role: Role, rng: &mut StdRng) -> Option<String> {
-        let (members, mut hit) = (cluster.file().endpoints(role), self.hit.lock());
+        let config = cluster.config();
+        let (members, mut hit) = (config.endpoints(role), self.hit.lock());
         let healthy: Vec<_> = members.iter().filter(|member| !hit.contains(&member.name)).collect();
         let is_safe = members.len() - healthy.len() < max_down(role, members.len()).max(1);
         let name = healthy.choose(rng).filter(|_| is_safe)?.name.clone();

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use agora_checker::check::Check;
 use agora_checker::history::{Answer, Event, Recorder};
-use agora_cluster::backup::{self, Archive};
+use agora_cluster::backup::Archive;
 use agora_cluster::books::{Audit, Books};
-use agora_cluster::{Cluster, Ports, StartOptions};
-use agora_process::{ClusterFile, Shutdown};
+use agora_cluster::internal::{StartOptions, backup, restore, snapshot};
+use agora_cluster::{Cluster, Ports};
+use agora_process::Shutdown;
+use agora_process::internal::ClusterConfig;
 use anyhow::Context;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -63,14 +65,14 @@ impl Backups {
     }
 
     /// Takes backups at even intervals for `length`, or until the workload has ended.
-    pub async fn take(&mut self, cluster: &ClusterFile, length: Duration, recorder: &Recorder) {
+    pub async fn take(&mut self, cluster: &ClusterConfig, length: Duration, recorder: &Recorder) {
         let started = Instant::now();
         for number in 1..=BACKUPS {
             let due = (length / (BACKUPS + 1) * number).saturating_sub(started.elapsed());
             recorder.full().run_until_cancelled(sleep(due)).await;
             let (began_ns, path) =
                 (recorder.now_ns(), self.directory.path().join(format!("backup-{number}")));
-            match backup::backup(cluster, &path, CUT_WITHIN, &|_, _| {}).await {
+            match backup(cluster, &path, CUT_WITHIN, &|_, _| {}).await {
                 Ok(_) => self.taken.push((began_ns, path)),
                 Err(error) => self.failures.push(format!("backup {number} failed: {error:#}")),
             }
@@ -103,7 +105,7 @@ impl Backups {
         );
         say!("Restoring {which}");
         let cluster = start_restored(path, arguments, shutdown).await?;
-        let settled = shutdown.stop.run_until_cancelled(settle(&cluster.file(), *began_ns)).await;
+        let settled = shutdown.stop.run_until_cancelled(settle(&cluster.config(), *began_ns)).await;
         cluster.stop().await;
         self.findings.push(settled.context("interrupted")??);
         self.note = Some(format!("restored {which}"));
@@ -135,27 +137,27 @@ impl Backups {
 }
 
 async fn start_restored(
-    file: &Path,
+    path: &Path,
     arguments: &RunArguments,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Cluster> {
-    let mut options = StartOptions::standard(file.with_extension("restored"), Ports::Free)?;
+    let mut options = StartOptions::standard(path.with_extension("restored"), Ports::Free)?;
     options.ready_within = options.ready_within.max(arguments.ready_within());
     options.shutdown = shutdown.clone();
-    options.file.customer.truncate(RESTORED_GROUP_SIZE);
-    options.file.product.truncate(RESTORED_GROUP_SIZE);
+    options.config.customer.truncate(RESTORED_GROUP_SIZE);
+    options.config.product.truncate(RESTORED_GROUP_SIZE);
     if arguments.tls {
-        options.enable_tls(&file.with_extension("tls"))?;
+        options.enable_tls(&path.with_extension("tls"))?;
     }
-    backup::restore(Archive::open(file)?, &options.file, &shutdown.stop).await?;
-    Cluster::start(options).await.context("can't start the restored cluster")
+    restore(Archive::open(path)?, &options.config, &shutdown.stop).await?;
+    options.start().await.context("can't start the restored cluster")
 }
 
 /// The books once no purchase or refund is in flight, or as soon as they do not balance.
-async fn settle(cluster: &ClusterFile, began_ns: u64) -> anyhow::Result<Finding> {
+async fn settle(cluster: &ClusterConfig, began_ns: u64) -> anyhow::Result<Finding> {
     let started = Instant::now();
     loop {
-        let archive = backup::snapshot(cluster, CUT_WITHIN).await?;
+        let archive = snapshot(cluster, CUT_WITHIN).await?;
         let found = Finding::read("the restored cluster".into(), began_ns, archive)?;
         let in_flight = found.audit.in_flight;
         if in_flight == 0 || !found.audit.balanced {

@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agora_cluster::{Cluster, Endpoints, Ports, RunningCluster, StartOptions};
+use agora_cluster::internal::StartOptions;
+use agora_cluster::{Endpoints, Ports, RunningCluster};
 use agora_process::Shutdown;
+use agora_workload::internal::{Callers, Proxies};
 use anyhow::Context;
 
 use crate::arguments::RunArguments;
@@ -82,27 +84,25 @@ impl Testbed {
         options.replicate_ledger();
         options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
-        options.file.links = plan.links.clone();
+        options.config.links = plan.links.clone();
         if arguments.tls {
             options.enable_tls(&data.join("tls"))?;
         }
         let mounted = match arguments.plan {
             PlanName::Power => {
-                Mounted::create(&options.file).context("can't mount ext4 images on loop devices")?
+                Mounted::create(&options.config).context("can't mount ext4 images on loop devices")?
             }
             _ => Mounted::default(),
         };
-        let (mut network, mut endpoints) = (None, Endpoints::of(&options.file));
-        if arguments.plan == PlanName::Gray {
-            let (proxies, views, outside) =
-                Network::with_clients(&options.file).await.context("can't start the link proxies")?;
-            (network, options.views, endpoints) = (Some(proxies), views, Endpoints::of(&outside));
-        } else if plan.cuts_links() {
-            let (proxies, views) =
-                Network::start(&options.file).await.context("can't start the link proxies")?;
-            (network, options.views) = (Some(proxies), views);
+        let (mut network, mut endpoints) = (None, Endpoints::for_cluster(&options.config));
+        if plan.cuts_links() {
+            let callers = if arguments.plan == PlanName::Gray { Callers::All } else { Callers::Processes };
+            let proxies =
+                Proxies::start(&options.config, callers).await.context("can't start the link proxies")?;
+            endpoints = Endpoints::for_cluster(&proxies.outside);
+            (network, options.views) = (Some(proxies.network), proxies.views);
         }
-        let cluster = Cluster::start(options).await.context("can't start the cluster")?;
+        let cluster = options.start().await.context("can't start the cluster")?;
         let (cluster, run) = (Subject::Own(cluster), plan.seed.to_string());
         Ok(Testbed { cluster, network, endpoints, mounted, run, before: Balances::default() })
     }

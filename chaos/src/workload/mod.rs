@@ -20,18 +20,20 @@ use std::time::Duration;
 
 use agora_checker::history::Recorder;
 use agora_checker::people::People;
-use agora_db_client::{Customer, Database};
+use agora_db_client::Database;
+use agora_db_client::internal::Customer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use account::client_options;
 use account::{Actor, Setup};
-pub use account::{PASSWORD, Place};
 use buyers::{Saver, Shopper};
 use idler::Idler;
 use rivals::Rival;
 use seller::Seller;
 use visitor::Visitor;
+
+pub(crate) use account::client_options;
+pub use account::{PASSWORD, Place};
 
 /// The workload's client mix and pace.
 #[derive(Clone, Debug)]
@@ -116,9 +118,8 @@ impl Workload {
     }
 
     /// Adds an operator, who disables and enables accounts in this database.
-    #[must_use]
-    pub fn with_operator(mut self, database: &Database<Customer>) -> Self {
-        self.visitor.operator = Some(database.clone());
+    pub(crate) fn operated_through(mut self, database: Database<Customer>) -> Self {
+        self.visitor.operator = Some(database);
         self
     }
 

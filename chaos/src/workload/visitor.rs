@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use agora_checker::history::Action;
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Error, Failure};
-use agora_db_client::{CallError, Customer, Database};
+use agora_db_client::internal::{Customer, set_disabled};
+use agora_db_client::{CallError, Database};
 use agora_proto::common::Role;
-use agora_proto::customer::SetDisabled;
+use agora_proto::v1::customer::SetDisabled;
 use futures::TryFutureExt;
 use tokio_util::sync::CancellationToken;
 
@@ -71,7 +72,7 @@ impl Visitor {
                     let disabled = *action == DisableAccount;
                     let change =
                         SetDisabled { role: Role::Buyer.into(), username: username.into(), disabled };
-                    return set_disabled(database, change, key).await;
+                    return operate(database, change, key).await;
                 }
                 let client = self.client.with_key(key);
                 match action {
@@ -93,9 +94,9 @@ impl Visitor {
 }
 
 /// The operator's call, with its outcome in the client library's terms, which the driver records.
-async fn set_disabled(database: &Database<Customer>, change: SetDisabled, key: String) -> Result<(), Error> {
+async fn operate(database: &Database<Customer>, change: SetDisabled, key: String) -> Result<(), Error> {
     let began = Instant::now();
-    let outcome = database.set_disabled(change, key.as_bytes(), began + client_options().deadline).await;
+    let outcome = set_disabled(database, change, key.as_bytes(), began + client_options().deadline).await;
     let failure =
         |reason| Failure { reason, code: None, attempts: 1, elapsed: began.elapsed(), key: Some(key) };
     match outcome {

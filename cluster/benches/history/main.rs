@@ -10,12 +10,15 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use agora_cluster::{Checksums, Cluster, Ports, StartOptions};
-use agora_process::{ClusterFile, Role};
+use agora_cluster::internal::StartOptions;
+use agora_cluster::{Checksums, Cluster, Ports};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, Result, bail, ensure};
-use shop::Shop;
 use tokio::process::Command;
 use tokio::time::sleep;
+
+use shop::Shop;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_agora");
 const SIZES: &str = "1000000,10000000";
@@ -35,11 +38,11 @@ async fn main() -> Result<()> {
     let temporary = tempfile::tempdir()?;
     let data = std::env::var_os("AGORA_DATA").map_or_else(|| temporary.path().into(), PathBuf::from);
     let mut options = match data.join("cluster.toml") {
-        kept if kept.exists() => StartOptions::from_file(ClusterFile::read(&kept)?),
+        kept if kept.exists() => StartOptions::new(ClusterConfig::read(&kept)?),
         _ => new_cluster(&data)?,
     };
     (options.program, options.ready_within) = (Some(PROGRAM.into()), READY_WITHIN);
-    let cluster = Cluster::start(options).await?;
+    let cluster = options.start().await?;
     let measured = tokio::select! {
         measured = measure(&cluster, &sizes) => measured,
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
@@ -50,7 +53,7 @@ async fn main() -> Result<()> {
 
 fn new_cluster(data: &Path) -> Result<StartOptions> {
     let mut options = StartOptions::standard(data, Ports::Free)?;
-    let ClusterFile { customer, product, buyer, seller, financial, .. } = &mut options.file;
+    let ClusterConfig { customer, product, buyer, seller, financial, .. } = &mut options.config;
     customer.truncate(NODES);
     [product, buyer, seller].into_iter().for_each(|processes| processes.truncate(1));
     financial.approval_rate = 1.0;
@@ -58,12 +61,12 @@ fn new_cluster(data: &Path) -> Result<StartOptions> {
 }
 
 async fn measure(cluster: &Cluster, sizes: &[u64]) -> Result<()> {
-    let file = cluster.file();
+    let config = cluster.config();
     // Frontends would delete old reservations during the measurements.
-    cluster.kill(&file.buyer[0].name).await?;
-    cluster.kill(&file.seller[0].name).await?;
-    let nodes: Vec<_> = file.customer.iter().map(|node| node.name.as_str()).collect();
-    let mut shop = Shop::open(&file).await?;
+    cluster.kill(&config.buyer[0].name).await?;
+    cluster.kill(&config.seller[0].name).await?;
+    let nodes: Vec<_> = config.customer.iter().map(|node| node.name.as_str()).collect();
+    let mut shop = Shop::open(&config).await?;
     for &size in sizes {
         let started = Instant::now();
         let added = shop.buy_up_to(size).await?;
@@ -71,9 +74,9 @@ async fn measure(cluster: &Cluster, sizes: &[u64]) -> Result<()> {
         sleep(SETTLE).await;
         print("RAM after loading, MiB", memory_of(cluster, &nodes, "VmRSS")?);
         print("peak RAM, MiB", memory_of(cluster, &nodes, "VmHWM")?);
-        print("product node's RAM, MiB", memory_of(cluster, &[&file.product[0].name], "VmRSS")?);
-        print("ledger's RAM, MiB", memory_of(cluster, &[&file.financial.name], "VmRSS")?);
-        let status = cluster.status(Checksums::Skip).await;
+        print("product node's RAM, MiB", memory_of(cluster, &[&config.product[0].name], "VmRSS")?);
+        print("ledger's RAM, MiB", memory_of(cluster, &[&config.financial.members[0].name], "VmRSS")?);
+        let status = cluster.probe(Checksums::Skip).await;
         print("disk, MiB", status.of_role(Role::Customer).flat_map(|it| it.disk_bytes).map(mebibytes));
 
         let pages = each(&nodes, async |_| shop.page_latency_p99(RUN).await).await?;
@@ -81,7 +84,7 @@ async fn measure(cluster: &Cluster, sizes: &[u64]) -> Result<()> {
         print("restart, s", each(&nodes, async |node| restart(cluster, node).await).await?);
         print("catch-up, s", each(&nodes, async |node| catch_up(cluster, node).await).await?);
         print("peak RAM in catch-up, MiB", memory_of(cluster, &nodes, "VmHWM")?);
-        let audits = each(&nodes, async |_| audit(&file, size).await).await?;
+        let audits = each(&nodes, async |_| audit(&config, size).await).await?;
         print("audit, s", audits.iter().map(|(seconds, _)| *seconds));
         print("audit's peak RAM, MiB", audits.iter().map(|(_, memory)| *memory));
     }
@@ -116,9 +119,9 @@ async fn catch_up(cluster: &Cluster, node: &str) -> Result<f64> {
 }
 
 /// Seconds and peak MiB of an audit, which must balance.
-async fn audit(file: &ClusterFile, purchases: u64) -> Result<(f64, f64)> {
+async fn audit(config: &ClusterConfig, purchases: u64) -> Result<(f64, f64)> {
     let (started, mut command) = (Instant::now(), Command::new(PROGRAM));
-    command.args(["audit", "--json", "--config"]).arg(file.data.join("cluster.toml"));
+    command.args(["audit", "--json", "--config"]).arg(config.data.join("cluster.toml"));
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
     let (pid, mut peak) = (child.id().context("the audit has no process id")?, 0.0);
     let mut output = std::pin::pin!(child.wait_with_output());

@@ -2,18 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::{Customer, Database, Options, Product, Schema};
+use agora_db_client::internal::{Customer, Product};
+use agora_db_client::{Database, Options, Schema};
 use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentTimeouts};
-use agora_process::{ClusterFile, Endpoint};
+use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::common::{Idempotency, ItemId, Role};
-use agora_proto::customer::command::Body;
-use agora_proto::customer::{
+use agora_proto::limits::UNITS_MAX;
+use agora_proto::v1::customer::command::Body;
+use agora_proto::v1::customer::{
     self, AddToCart, BeginPurchase, CompletePurchase, CreateAccount, ListPurchases, OpenSession,
     PurchaseCursor, PurchaseLine,
 };
-use agora_proto::limits::UNITS_MAX;
-use agora_proto::product::{self, CommitReservation, Condition, RegisterItem, Reserve, ReserveLine};
-use agora_proto::{Cents, key_hash};
+use agora_proto::v1::product::{self, CommitReservation, Condition, RegisterItem, Reserve, ReserveLine};
+use agora_proto::{Cents, key_hash, message};
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -40,12 +41,12 @@ pub struct Shop {
 
 impl Shop {
     /// Creates the accounts and items, unless an earlier run has.
-    pub async fn open(file: &ClusterFile) -> Result<Shop> {
+    pub async fn open(config: &ClusterConfig) -> Result<Shop> {
         let timeouts = PaymentTimeouts { connect: TIMEOUT, request: TIMEOUT };
         let mut shop = Shop {
-            customer: connect(&file.customer),
-            product: connect(&file.product),
-            payments: PaymentClient::new(file.url(file.financial.address), timeouts)?,
+            customer: connect(&config.customer),
+            product: connect(&config.product),
+            payments: PaymentClient::new(config.url(&config.financial.members[0].address), timeouts)?,
             card: Card {
                 name: "Buyer".into(),
                 number: "4111111111111111".into(),
@@ -55,7 +56,7 @@ impl Shop {
             purchases: 0,
             token_salt: [0; 16],
         };
-        let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
+        let query = product::Query::from(product::query::Body::GetTotals(product::GetTotals {}));
         if let Some(product::response::Body::Totals(totals)) =
             shop.product.query(&query, Instant::now() + TIMEOUT).await?.body
             && totals.units_sold > 0
@@ -149,7 +150,7 @@ impl Shop {
             let after = Some(PurchaseCursor { number: 1 + rand::random_range(limit..=self.purchases) });
             let list = customer::query::Body::ListPurchases(ListPurchases { token_hash, limit: PAGE, after });
             let started = Instant::now();
-            match self.customer.query(&customer::Query { body: Some(list) }, started + TIMEOUT).await?.body {
+            match self.customer.query(&list.into(), started + TIMEOUT).await?.body {
                 Some(customer::response::Body::PurchasePage(page))
                     if page.purchases.len() as u64 == limit => {}
                 other => bail!("no full page: {other:?}"),
@@ -161,8 +162,7 @@ impl Shop {
     }
 
     async fn change(&self, idempotency: Option<Idempotency>, body: Body) -> Result<()> {
-        execute(&self.customer, customer::Command { idempotency, body: Some(body), ..Default::default() })
-            .await
+        execute(&self.customer, message!(customer::Command { idempotency, body: Some(body) })).await
     }
 
     async fn change_product(
@@ -170,13 +170,13 @@ impl Shop {
         idempotency: Option<Idempotency>,
         body: product::command::Body,
     ) -> Result<()> {
-        execute(&self.product, product::Command { idempotency, body: Some(body) }).await
+        execute(&self.product, message!(product::Command { idempotency, body: Some(body) })).await
     }
 }
 
 fn connect<S: Schema>(nodes: &[Endpoint]) -> Database<S> {
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
-    Database::connect(nodes, Options::default()).patient()
+    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address.clone())).collect();
+    Database::new(nodes, Options::default(), Default::default()).patient()
 }
 
 fn new_key() -> Idempotency {

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Instant;
 
-use agora_db_client::{Database, Schema};
+use agora_db_client::{CallError, Customer, Database, Product, Schema};
 use agora_net::TlsError;
 use agora_process::ClusterFile;
 use maud::{Markup, Render, html};
@@ -37,6 +38,26 @@ impl Network {
 async fn start(file: &ClusterFile, callers: Callers) -> io::Result<(Network, Views, ClusterFile)> {
     let Proxies { network, views, outside } = Proxies::start(&file.into(), callers).await?;
     Ok((network, views.into_iter().map(|(name, view)| (name, view.into())).collect(), outside.into()))
+}
+
+/// A client whose writes are committed and then refused, so that they leave nothing behind.
+#[derive(Clone)]
+#[non_exhaustive]
+pub enum Canary {
+    /// To the customer database.
+    Customer(Database<Customer>),
+    /// To the product database.
+    Product(Database<Product>),
+}
+
+impl Canary {
+    /// Commits one write. Fails unless it is acknowledged by the deadline.
+    pub async fn write(&self, deadline: Instant) -> Result<(), CallError> {
+        match self {
+            Canary::Customer(database) => databases::Canary::Customer(database.cast()).write(deadline).await,
+            Canary::Product(database) => databases::Canary::Product(database.cast()).write(deadline).await,
+        }
+    }
 }
 
 /// Connects to a database at this file's addresses. Fails if TLS is on, and the admin certificate can't be loaded.

@@ -2,12 +2,14 @@
 
 use std::time::Instant;
 
-use agora_db_client::{CallError, Customer, Database, Options, Product, Schema};
+use agora_db_client::internal::{Customer, Product};
+use agora_db_client::{CallError, Database, Options, Schema};
 use agora_net::{Dialer, TlsError};
 use agora_process::internal::ClusterConfig;
 use agora_process::{Role, Tls};
 use agora_proto::common::Idempotency;
-use agora_proto::{customer, product};
+use agora_proto::message;
+use agora_proto::v1::{customer, product};
 
 use crate::network::MTU_BYTES;
 
@@ -16,7 +18,6 @@ use crate::network::MTU_BYTES;
 /// The write has a name that is too long. That makes it too large for a black hole, and the state machine refuses it
 /// once it is committed, so it leaves no account or item behind.
 #[derive(Clone)]
-#[non_exhaustive]
 pub enum Canary {
     /// To the customer database.
     Customer(Database<Customer>),
@@ -36,13 +37,14 @@ impl Canary {
             Canary::Customer(database) => {
                 let account = customer::CreateAccount { username: name, ..Default::default() };
                 let body = Some(customer::command::Body::CreateAccount(account));
-                let command = customer::Command { idempotency, body, ..Default::default() };
+                let command = message!(customer::Command { idempotency, body });
                 database.execute_once(&command, 0, deadline).await.map(drop)
             }
             Canary::Product(database) => {
                 let item = product::RegisterItem { name, ..Default::default() };
                 let body = Some(product::command::Body::RegisterItem(item));
-                database.execute_once(&product::Command { idempotency, body }, 0, deadline).await.map(drop)
+                let command = message!(product::Command { idempotency, body });
+                database.execute_once(&command, 0, deadline).await.map(drop)
             }
         }
     }

@@ -13,8 +13,7 @@ pub mod timeline;
 
 /// A write that shows whether one database commits, whatever the rest of the cluster does.
 pub mod canary {
-    pub use crate::compat::connect;
-    pub use crate::databases::Canary;
+    pub use crate::compat::{Canary, connect};
 }
 
 /// For Agora's own crates. This is no API: it may change in any release.
@@ -22,7 +21,7 @@ pub mod canary {
 pub mod internal {
     pub use plotters::style::{Color, RGBColor};
 
-    pub use crate::databases::{connect, connect_with};
+    pub use crate::databases::{Canary, connect, connect_with};
     pub use crate::network::start::{Callers, Proxies};
     pub use crate::report::document::{Block, Table, to_html, to_markdown, to_text};
     pub use crate::report::panels::{Axis, Mark, Panel, draw};

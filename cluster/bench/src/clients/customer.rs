@@ -2,15 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::{CallError, Customer, Database, Schema};
-use agora_process::ClusterFile;
+use agora_db_client::internal::Customer;
+use agora_db_client::{CallError, Database, Schema};
+use agora_process::internal::ClusterConfig;
 use agora_proto::common::{Idempotency, ItemId, Role};
-use agora_proto::customer::command::Body;
-use agora_proto::customer::{
+use agora_proto::v1::customer::command::Body;
+use agora_proto::v1::customer::{
     AddToCart, Command, CreateAccount, GetCart, OpenSession, Query, RemoveFromCart, Response, TouchSession,
     query, response,
 };
-use agora_proto::key_hash;
+use agora_proto::{key_hash, message};
 use agora_workload::internal::unique_name;
 use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
@@ -36,8 +37,8 @@ pub struct CustomerClient {
     added: bool,
 }
 
-pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<CustomerClient>> {
-    let databases = connect(file, agora_process::Role::Customer, workload)?;
+pub async fn prepare(config: &ClusterConfig, workload: &Workload) -> Result<Vec<CustomerClient>> {
+    let databases = connect(config, workload)?;
     concurrently(
         SETUP_CONCURRENCY,
         databases.map(|database| CustomerClient::open(database, workload.op, workload.keys)),
@@ -83,7 +84,7 @@ impl CustomerClient {
     async fn execute(&self, body: Body) -> Result<Response, CallError> {
         let key = Uuid::new_v4();
         let idempotency = Idempotency::new("load", key.as_bytes(), &[key.as_bytes()]);
-        let command = Command { idempotency: Some(idempotency), body: Some(body), ..Command::default() };
+        let command = message!(Command { idempotency: Some(idempotency), body: Some(body) });
         execute(&self.database, &command, self.keys).await
     }
 }
@@ -97,8 +98,8 @@ impl Client for CustomerClient {
             self.execute(Body::TouchSession(touch)).await?;
         }
         if self.op.draw() == Op::Read {
-            let body = Some(query::Body::GetCart(GetCart { token_hash: self.token_hash.clone() }));
-            return expect_cart(&self.database.query(&Query { body }, deadline()).await?);
+            let query = Query::from(query::Body::GetCart(GetCart { token_hash: self.token_hash.clone() }));
+            return expect_cart(&self.database.query(&query, deadline()).await?);
         }
         self.added = !self.added;
         expect_cart(&self.execute(if self.added { self.add(1) } else { self.remove() }).await?)

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use agora_admin::Access;
 use agora_db_client::{CallError, Database, Options, Schema};
-use agora_process::{ClusterFile, Role};
+use agora_process::internal::ClusterConfig;
 use agora_proto::common::Refusal;
+use agora_workload::internal::connect_with;
 use anyhow::Result;
 
 use super::workload::{Keys, Workload};
@@ -19,16 +19,12 @@ pub fn deadline() -> Instant {
 
 /// A handle for each client, spread over the workload's connections.
 pub fn connect<S: Schema>(
-    file: &ClusterFile,
-    role: Role,
+    config: &ClusterConfig,
     workload: &Workload,
 ) -> Result<impl Iterator<Item = Database<S>>> {
-    let nodes = if role == Role::Customer { &file.customer } else { &file.product };
-    let nodes: Vec<_> = nodes.iter().map(|node| (node.name.clone(), node.host_port())).collect();
     let options = Options { only_node: workload.only_node, ..Options::default() };
-    let dialer = Access::of(file)?.dialer(role);
-    let connect = |_| Database::new(nodes.clone(), options.clone(), dialer.clone()).patient();
-    let connections: Vec<_> = (0..workload.connections).map(connect).collect();
+    let connections = (0..workload.connections).map(|_| connect_with(config, options.clone()));
+    let connections = connections.collect::<Result<Vec<_>, _>>()?;
     Ok(connections.into_iter().cycle().take(workload.clients))
 }
 

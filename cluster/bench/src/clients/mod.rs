@@ -8,7 +8,7 @@ pub mod rest;
 mod search_reply;
 mod workload;
 
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, Result};
 
 use crate::runner::driver::Client;
@@ -16,12 +16,12 @@ pub use product::preload;
 pub use workload::{Keys, NAME_BYTES, NAME_BYTES_MAX, Op, Target, Workload};
 
 /// Creates the clients of a workload, with the accounts, sessions and items that they need.
-pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<Box<dyn Client>>> {
+pub async fn prepare(config: &ClusterConfig, workload: &Workload) -> Result<Vec<Box<dyn Client>>> {
     let clients = match (workload.target, workload.op) {
-        (Target::Customer, _) => customer::prepare(file, workload).await.map(boxed),
-        (Target::Product, _) => product::prepare(file, workload).await.map(boxed),
-        (Target::Rest, Op::Listing) => rest::sellers(file, workload).await.map(boxed),
-        (Target::Rest, _) => rest::buyers(file, workload).await.map(boxed),
+        (Target::Customer, _) => customer::prepare(config, workload).await.map(boxed),
+        (Target::Product, _) => product::prepare(config, workload).await.map(boxed),
+        (Target::Rest, Op::Listing) => rest::sellers(config, workload).await.map(boxed),
+        (Target::Rest, _) => rest::buyers(config, workload).await.map(boxed),
     };
     clients.context("the clients can't be prepared")
 }

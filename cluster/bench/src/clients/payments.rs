@@ -2,7 +2,8 @@
 
 use agora_admin::Access;
 use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentError, PaymentTimeouts};
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_proto::Cents;
 use anyhow::Result;
 use async_trait::async_trait;
@@ -16,12 +17,12 @@ struct Payer {
 }
 
 /// Each client has its own connections.
-pub fn prepare(file: &ClusterFile, clients: usize) -> Result<Vec<Box<dyn Client>>> {
-    let dialer = Access::of(file)?.dialer(Role::Financial);
+pub fn prepare(config: &ClusterConfig, clients: usize) -> Result<Vec<Box<dyn Client>>> {
+    let dialer = Access::for_cluster(config)?.dialer(Role::Financial);
     let payer = |_| {
         let [name, number, expiry, security_code] =
             ["Ada", "4111111111111111", "12/2099", "737"].map(Into::into);
-        let client = PaymentClient::for_cluster(file, PaymentTimeouts::default(), &dialer)?;
+        let client = PaymentClient::for_config(config, PaymentTimeouts::default(), &dialer)?;
         Ok(Box::new(Payer { client, card: Card { name, number, expiry, security_code } }) as Box<dyn Client>)
     };
     (0..clients).map(payer).collect()

@@ -1,10 +1,12 @@
 //! A client of the product database: it lists items, changes prices, reads and searches.
 
-use agora_db_client::{CallError, Database, Product, Schema};
-use agora_process::{ClusterFile, Role};
+use agora_db_client::internal::Product;
+use agora_db_client::{CallError, Database, Schema};
+use agora_process::internal::ClusterConfig;
 use agora_proto::common::{Idempotency, ItemId};
-use agora_proto::product::response::Body;
-use agora_proto::product::{
+use agora_proto::message;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::{
     ChangePrice, Command, Condition, GetItems, Query, RegisterItem, Response, command, query,
 };
 use agora_workload::internal::unique_name;
@@ -31,9 +33,9 @@ pub struct ProductClient {
     market: Market,
 }
 
-pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<ProductClient>> {
+pub async fn prepare(config: &ClusterConfig, workload: &Workload) -> Result<Vec<ProductClient>> {
     let Workload { op, keys, name_bytes, .. } = *workload;
-    let clients = connect(file, Role::Product, workload)?.map(|database| async move {
+    let clients = connect(config, workload)?.map(|database| async move {
         let market = match &workload.market {
             Some(market) => market.clone(),
             None => list_own_items(&database, name_bytes).await?,
@@ -44,9 +46,9 @@ pub async fn prepare(file: &ClusterFile, workload: &Workload) -> Result<Vec<Prod
 }
 
 /// Lists `count` items, and calls `progress` after each.
-pub async fn preload(file: &ClusterFile, count: usize, progress: &dyn Fn()) -> Result<Market> {
+pub async fn preload(config: &ClusterConfig, count: usize, progress: &dyn Fn()) -> Result<Market> {
     let (seller_id, workload) = (new_seller_id(), Workload::writes(Target::Product, count, 1));
-    let calls = connect(file, Role::Product, &workload)?.map(|database| async move {
+    let calls = connect(config, &workload)?.map(|database| async move {
         register(&database, new_item(seller_id, unique_name(), preloaded_tags()))
             .await
             .inspect(|_| progress())
@@ -71,13 +73,14 @@ impl Client for ProductClient {
         let (database, market, seller_id) = (&self.database, &self.market, self.market.seller_id);
         match self.op.draw() {
             Op::Read => {
-                let body = Some(query::Body::GetItems(GetItems { ids: market.item().into_iter().collect() }));
-                let response = database.query(&Query { body }, deadline()).await?;
+                let query =
+                    Query::from(query::Body::GetItems(GetItems { ids: market.item().into_iter().collect() }));
+                let response = database.query(&query, deadline()).await?;
                 check(&response, |body| matches!(body, Body::Items(found) if found.items.len() == 1))
             }
             Op::Search => {
                 let (search, least) = market.search();
-                let query = Query { body: Some(query::Body::Search(search)) };
+                let query = Query::from(query::Body::Search(search));
                 let reply: SearchReply = database.query_as(&query, deadline()).await?;
                 match reply.page {
                     Some(page) if page.items < least => Err(Failure::new("too few search results")),
@@ -124,7 +127,8 @@ async fn execute(
 ) -> Result<Response, CallError> {
     // A UUID would cost a system call.
     let key: [u8; 16] = rand::random();
-    let command = Command { idempotency: Some(Idempotency::new("load", &key, &[&key])), body: Some(body) };
+    let idempotency = Some(Idempotency::new("load", &key, &[&key]));
+    let command = message!(Command { idempotency, body: Some(body) });
     super::database::execute(database, &command, keys).await
 }
 

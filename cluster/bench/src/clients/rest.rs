@@ -4,7 +4,8 @@ use agora_clients::model::{Condition, NewItem, Page, Search};
 use agora_clients::{
     BuyerClient, Cents, Client as Api, ClientOptions, Error, ItemId, Role, SellerClient, Start,
 };
-use agora_process::{ClusterFile, Endpoint, Tls};
+use agora_process::Tls;
+use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::limits::UNITS_MAX;
 use agora_workload::internal::{sign_up, stock};
 use agora_workload::shoppers::card;
@@ -42,9 +43,9 @@ pub struct Seller {
 }
 
 /// Stocks a shop, and logs in buyers with five units in their carts.
-pub async fn buyers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Buyer>> {
+pub async fn buyers(config: &ClusterConfig, workload: &Workload) -> Result<Vec<Buyer>> {
     let Workload { op, keys, clients, has_hot_item, .. } = *workload;
-    let seller: SellerClient = connect(file, &file.seller, 1)?.remove(0);
+    let seller: SellerClient = connect(config, &config.seller, 1)?.remove(0);
     let item = |n: usize| NewItem {
         name: format!("Load {n}"),
         category: SHOP_CATEGORY,
@@ -57,7 +58,7 @@ pub async fn buyers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Buyer
     if has_hot_item {
         items.truncate(1);
     }
-    let apis: Vec<BuyerClient> = connect(file, &file.buyer, clients)?;
+    let apis: Vec<BuyerClient> = connect(config, &config.buyer, clients)?;
     let buyers = apis.into_iter().zip(items.into_iter().cycle()).map(|(api, item)| async move {
         sign_up(&api, "load").await?;
         api.add_to_cart(item, 5).await?;
@@ -66,9 +67,9 @@ pub async fn buyers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Buyer
     concurrently(SETUP_CONCURRENCY, buyers).await
 }
 
-pub async fn sellers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Seller>> {
+pub async fn sellers(config: &ClusterConfig, workload: &Workload) -> Result<Vec<Seller>> {
     let Workload { name_bytes, keys, .. } = *workload;
-    let sellers = connect(file, &file.seller, workload.clients)?.into_iter().map(|api| async move {
+    let sellers = connect(config, &config.seller, workload.clients)?.into_iter().map(|api| async move {
         sign_up(&api, "load").await?;
         Ok(Seller { item: list(&api, name_bytes).await?, api, name_bytes, keys })
     });
@@ -76,10 +77,10 @@ pub async fn sellers(file: &ClusterFile, workload: &Workload) -> Result<Vec<Sell
 }
 
 /// Spreads `count` clients over the frontends. Those that start at the same one share connections.
-fn connect<R: Role>(file: &ClusterFile, frontends: &[Endpoint], count: usize) -> Result<Vec<Api<R>>> {
+fn connect<R: Role>(config: &ClusterConfig, frontends: &[Endpoint], count: usize) -> Result<Vec<Api<R>>> {
     ensure!(!frontends.is_empty(), "the cluster lacks a seller or buyer frontend");
-    let urls: Vec<_> = frontends.iter().map(|frontend| file.url(frontend.address)).collect();
-    let ca = file.tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca);
+    let urls: Vec<_> = frontends.iter().map(|frontend| config.url(&frontend.address)).collect();
+    let ca = config.tls.as_ref().map(|tls| tls.files(Tls::ADMIN).ca);
     let pool = |index| {
         let options = ClientOptions { start: Start::At(index), ..ClientOptions::default() };
         Api::with_ca_cert(urls.clone(), options, ca.as_deref())

@@ -49,14 +49,14 @@ impl Message for Page {
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::product::response::Body;
-    use agora_proto::product::{Item, ItemPage, Response};
+    use agora_proto::v1::product::response::Body;
+    use agora_proto::v1::product::{Item, ItemPage, Response};
 
     use super::*;
 
     #[test]
     fn it_decodes_the_generated_response_type() {
-        let read = |body| SearchReply::decode(&Response { body: Some(body) }.encode_to_vec()[..]).unwrap();
+        let read = |body: Body| SearchReply::decode(&Response::from(body).encode_to_vec()[..]).unwrap();
         let item = Item { name: "lamp".into(), ..Item::default() };
         let page = read(Body::ItemPage(ItemPage { items: vec![item.clone(); 2], ..ItemPage::default() }));
         assert_eq!(page.page.unwrap().items, 2);

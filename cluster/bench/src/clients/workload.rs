@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use agora_proto::common::ItemId;
-use agora_proto::product::Search;
+use agora_proto::v1::product::Search;
 use anyhow::Result;
 use clap::ValueEnum;
 use futures::{StreamExt, TryStreamExt, stream};

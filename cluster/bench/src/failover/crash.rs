@@ -10,7 +10,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_launcher::{Cluster, StartOptions};
+use agora_launcher::Cluster;
+use agora_launcher::internal::StartOptions;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
@@ -77,7 +78,7 @@ impl FailoverArgs {
             let configure = |options: &mut StartOptions| {
                 options.program.clone_from(&program);
                 options.replicate_ledger();
-                options.file.keep_only(self.target.role());
+                options.config.keep_only(self.target.role());
             };
             clusters.push(runner.start(self.rtt, &configure).await?);
         }
@@ -91,7 +92,7 @@ impl FailoverArgs {
     async fn measure(&self, clusters: Vec<Cluster>) -> Result<[Vec<Kill>; 2]> {
         let mut builds = Vec::new();
         for cluster in clusters {
-            let clients = self.target.writers(&cluster.file(), self.clients as usize).await?;
+            let clients = self.target.writers(&cluster.config(), self.clients as usize).await?;
             let gate = Arc::new(RwLock::new(()));
             let paused = Some(gate.clone().write_owned().await);
             let writers = Writers::start(clients, Pace::Gated(gate.clone()))?;

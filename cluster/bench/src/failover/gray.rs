@@ -7,9 +7,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_launcher::Cluster;
-use agora_process::ClusterFile;
-use agora_workload::canary::{Canary, connect};
-use agora_workload::internal::Table;
+use agora_process::internal::ClusterConfig;
+use agora_workload::internal::{Canary, Table, connect};
 use agora_workload::network::{Gray, Network};
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
@@ -60,8 +59,8 @@ impl GrayArgs {
         for &group in
             self.target.as_ref().map_or(&[Group::Customer, Group::Product][..], std::slice::from_ref)
         {
-            let (cluster, network, file) = runner.start_proxied(group.role()).await?;
-            let writers = runner.interruptible(start_writers(&file, group)).await?;
+            let (cluster, network, config) = runner.start_proxied(group.role()).await?;
+            let writers = runner.interruptible(start_writers(&config, group)).await?;
             for round in 0..self.rounds.into() {
                 for fault in std::iter::once(None).chain(faults.iter().copied().map(Some)) {
                     let sample = measure(&cluster, &network, &writers, group, fault, round);
@@ -86,12 +85,12 @@ impl Client for Canary {
 }
 
 /// Writers of small and of large values.
-async fn start_writers(file: &ClusterFile, group: Group) -> Result<[Writers; 2]> {
-    let (small, mut large) = (group.writers(file, WRITERS).await?, Vec::<Box<dyn Client>>::new());
+async fn start_writers(config: &ClusterConfig, group: Group) -> Result<[Writers; 2]> {
+    let (small, mut large) = (group.writers(config, WRITERS).await?, Vec::<Box<dyn Client>>::new());
     for _ in 0..WRITERS {
         large.push(Box::new(match group {
-            Group::Customer => Canary::Customer(connect(file)?),
-            Group::Product => Canary::Product(connect(file)?),
+            Group::Customer => Canary::Customer(connect(config)?),
+            Group::Product => Canary::Product(connect(config)?),
             Group::Financial => bail!("a payment is never large"),
         }));
     }

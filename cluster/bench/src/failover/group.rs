@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_admin::{Alias, Checksums, ProcessStatus};
+use agora_admin::internal::ProcessStatus;
+use agora_admin::{Alias, Checksums};
 use agora_launcher::Cluster;
-use agora_process::{ClusterFile, Role};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use agora_workload::gaps::Gaps;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -40,13 +42,13 @@ impl Group {
     }
 
     /// Writers that each have their own connections.
-    pub async fn writers(self, file: &ClusterFile, clients: usize) -> Result<Vec<Box<dyn Client>>> {
+    pub async fn writers(self, config: &ClusterConfig, clients: usize) -> Result<Vec<Box<dyn Client>>> {
         let target = match self {
             Group::Customer => Target::Customer,
             Group::Product => Target::Product,
-            Group::Financial => return payments::prepare(file, clients),
+            Group::Financial => return payments::prepare(config, clients),
         };
-        prepare(file, &Workload::writes(target, clients, clients)).await
+        prepare(config, &Workload::writes(target, clients, clients)).await
     }
 
     pub async fn victim(self, cluster: &Cluster) -> Result<String> {
@@ -54,7 +56,7 @@ impl Group {
             Group::Customer => Alias::CustomerSequencer,
             Group::Product => Alias::ProductLeader,
             Group::Financial => {
-                let status = cluster.status(Checksums::Skip).await;
+                let status = cluster.probe(Checksums::Skip).await;
                 return Ok(status
                     .acting_leader_of(Role::Financial)
                     .context("the ledger has no leader")?
@@ -68,7 +70,7 @@ impl Group {
     /// Waits until all nodes are ready, and have the victim in their roster or agree on the leader.
     pub async fn wait_for_rejoin(self, cluster: &Cluster, victim: &str) {
         loop {
-            let status = cluster.status(Checksums::Skip).await;
+            let status = cluster.probe(Checksums::Skip).await;
             let leader = status.acting_leader_of(self.role()).map(|leader| &leader.name);
             let agrees = |node: &ProcessStatus| match self {
                 Group::Customer => node.roster.iter().flatten().any(|member| member == victim),

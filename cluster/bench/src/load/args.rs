@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_process::{ClusterFile, LogStore};
+use agora_process::LogStore;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args};
 
@@ -129,11 +130,11 @@ impl LoadArgs {
     }
 
     /// The index and name of each node to measure alone, or a single `None` for the whole group.
-    pub fn nodes(&self, file: &ClusterFile) -> Result<Vec<Option<(usize, String)>>> {
+    pub fn nodes(&self, config: &ClusterConfig) -> Result<Vec<Option<(usize, String)>>> {
         let Some(name) = &self.node else { return Ok(vec![None]) };
         let nodes = match self.target {
-            Target::Customer => &file.customer,
-            Target::Product => &file.product,
+            Target::Customer => &config.customer,
+            Target::Product => &config.product,
             Target::Rest => bail!("--node is for database nodes; the frontends are called round-robin"),
         };
         if self.is_for_each_node() {

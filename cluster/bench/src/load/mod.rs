@@ -10,8 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_launcher::{RunningCluster, StartOptions};
-use agora_process::{ClusterFile, LogStore};
+use agora_launcher::RunningCluster;
+use agora_launcher::internal::StartOptions;
+use agora_process::LogStore;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Result, ensure};
 use futures::future::OptionFuture;
 use tokio::time::{sleep, sleep_until};
@@ -36,7 +38,7 @@ pub async fn run(args: &LoadArgs, runner: &Runner) -> Result<ExitCode> {
     let mut sites = vec![match (&args.data, &args.config) {
         (None, None) => start(args, runner, None, args.log).await?,
         (Some(data), _) => Site::Launched(RunningCluster::find(data).await?),
-        (None, Some(config)) => Site::Remote(ClusterFile::read(config)?.into()),
+        (None, Some(path)) => Site::Remote(ClusterConfig::read(path)?.into()),
     }];
     if program.is_some() || args.against_items.is_some() || args.against_log.is_some() {
         sites.push(start(args, runner, program, args.against_log.unwrap_or(args.log)).await?);
@@ -78,9 +80,9 @@ fn publish(args: &LoadArgs, reports: &[Report], json: Option<&Path>) -> Result<(
 async fn start(args: &LoadArgs, runner: &Runner, program: Option<PathBuf>, log: LogStore) -> Result<Site> {
     let configure = |options: &mut StartOptions| {
         options.program.clone_from(&program);
-        options.file.log.product = log;
+        options.config.log.product = log;
         if let Some(slow) = &args.slow {
-            let view = options.views.entry(slow.clone()).or_insert(options.file.clone());
+            let view = options.views.entry(slow.clone()).or_insert(options.config.clone());
             view.links.delay_ms_max = SLOW_DELAY_MS_MAX;
         }
     };
@@ -89,7 +91,7 @@ async fn start(args: &LoadArgs, runner: &Runner, program: Option<PathBuf>, log: 
 
 /// The reports of one or two sites, by node and then by run.
 async fn measure_all(args: &LoadArgs, runner: &Runner, sites: &[Site]) -> Result<[Vec<Report>; 2]> {
-    let nodes = args.nodes(&sites[0].file())?;
+    let nodes = args.nodes(&sites[0].config())?;
     let mut turns = Vec::new();
     for ((index, site), items) in
         sites.iter().enumerate().zip([args.items, args.against_items.or(args.items)])
@@ -125,9 +127,9 @@ async fn measure_all(args: &LoadArgs, runner: &Runner, sites: &[Site]) -> Result
 
 /// Applies the flags that hold for all runs on a site.
 async fn set_up(args: &LoadArgs, runner: &Runner, site: &Site, items: Option<u32>) -> Result<Workload> {
-    let file = site.file();
+    let config = site.config();
     if let Some(slow) = &args.slow {
-        position(slow, &file.customer)?;
+        position(slow, &config.customer)?;
     }
     if let Some(down) = &args.down {
         site.kill(down, &mut |_| {}).await?;
@@ -135,7 +137,7 @@ async fn set_up(args: &LoadArgs, runner: &Runner, site: &Site, items: Option<u32
     let mut workload = Workload::writes(args.target, args.clients as usize, args.connections as usize);
     if let Some(items) = items {
         let bar = progress_bar(items.into(), "{wide_bar} {human_pos} of {human_len} items on sale");
-        workload.market = Some(runner.interruptible(preload(&file, items as usize, &|| bar.inc(1))).await?);
+        workload.market = Some(runner.interruptible(preload(&config, items as usize, &|| bar.inc(1))).await?);
     }
     let name_bytes = args.value_bytes.map_or(NAME_BYTES, |bytes| bytes as usize);
     Ok(Workload { op: args.op, keys: args.keys, name_bytes, has_hot_item: args.hot_item, ..workload })
@@ -148,13 +150,13 @@ async fn measure(
     workload: &Workload,
     node: Option<String>,
 ) -> Result<Report> {
-    let (file, stop) = (site.file(), &runner.shutdown.stop);
+    let (config, stop) = (site.config(), &runner.shutdown.stop);
     let writes = Workload { op: Op::Write, clients: BACKGROUND_WRITERS, ..workload.clone() };
     let writers = match args.writes_beside {
-        Some(_) => runner.interruptible(prepare(&file, &writes)).await?,
+        Some(_) => runner.interruptible(prepare(&config, &writes)).await?,
         None => Vec::new(),
     };
-    let clients = runner.interruptible(prepare(&file, workload)).await?;
+    let clients = runner.interruptible(prepare(&config, workload)).await?;
 
     let record =
         |pace| Recorder::new(pace, Duration::from_secs(args.warmup), Duration::from_secs(args.seconds));
@@ -199,7 +201,7 @@ async fn measure(
         items: workload.market.as_ref().map(|market| market.items.len()),
         hot_item: args.hot_item,
         writes_beside: written.map(|written| outcome.per_second(written).round() as u64),
-        log: Some(file.log.product).filter(|log| *log != LogStore::default()),
+        log: Some(config.log.product).filter(|log| *log != LogStore::default()),
         node,
         down: args.down.clone(),
         slow: args.slow.clone(),

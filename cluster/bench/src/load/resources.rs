@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use agora_admin::{Prober, ProcessStatus, out};
-use agora_process::{ClusterFile, Role};
+use agora_admin::internal::ProcessStatus;
+use agora_admin::{Prober, out};
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
 use anyhow::Result;
 use futures::future::join_all;
 use serde::Serialize;
@@ -71,7 +73,8 @@ impl Snapshot {
     pub async fn take(site: &Site) -> Result<Snapshot> {
         let mut known = vec![(GENERATOR, std::process::id(), Counters::default())];
         let processes = site.processes().await?;
-        for (process, peer_messages) in processes.iter().zip(peer_messages(&site.file(), &processes).await?) {
+        for (process, peer_messages) in processes.iter().zip(peer_messages(&site.config(), &processes).await?)
+        {
             let is_stateless = matches!(process.role, Role::Seller | Role::Buyer);
             // Taking a missing fsync count for zero would charge all earlier fsyncs to this run.
             if let Some(pid) = process.pid.filter(|_| is_stateless || process.syncs.is_some()) {
@@ -145,10 +148,10 @@ impl Snapshot {
 }
 
 /// From each node's metrics, where they are reachable and have the counter.
-async fn peer_messages(file: &ClusterFile, processes: &[ProcessStatus]) -> Result<Vec<Option<u64>>> {
-    let prober = &Prober::of(file)?;
+async fn peer_messages(config: &ClusterConfig, processes: &[ProcessStatus]) -> Result<Vec<Option<u64>>> {
+    let prober = &Prober::for_cluster(config)?;
     let counts = processes.iter().map(|process| async move {
-        let url = process.applied.map(|_| file.metrics_url(&process.name, process.address))?;
+        let url = process.applied.map(|_| config.metrics_url(&process.name, &process.address))?;
         let metrics = prober.frontend_metrics(url).await?;
         let line = metrics.lines().find(|line| line.starts_with("agora_peer_messages_total"))?;
         line.rsplit(' ').next()?.parse().ok()

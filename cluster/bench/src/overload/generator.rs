@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use agora_clients::ItemId;
 use agora_launcher::Cores;
-use agora_process::ClusterFile;
+use agora_process::internal::ClusterConfig;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::future::try_join_all;
@@ -55,14 +55,14 @@ struct Worker {
 
 impl Generator {
     /// Logs in buyers and starts the threads, pinned to `cores` if given.
-    pub async fn prepare(file: &ClusterFile, op: Op, cores: Option<&Cores>) -> Result<Self> {
-        ensure!(file.tls.is_none(), "`bench overload` needs a cluster without TLS");
+    pub async fn prepare(config: &ClusterConfig, op: Op, cores: Option<&Cores>) -> Result<Self> {
+        ensure!(config.tls.is_none(), "`bench overload` needs a cluster without TLS");
         let mut addresses = Vec::new();
-        for frontend in &file.buyer {
-            addresses.extend(frontend.host_port().resolve().await?.into_iter().take(1));
+        for frontend in &config.buyer {
+            addresses.extend(frontend.address.resolve().await?.into_iter().take(1));
         }
         let workload = Workload { op, ..Workload::writes(Target::Rest, SESSIONS, 1) };
-        let buyers = rest::buyers(file, &workload).await.context("the clients can't be prepared")?;
+        let buyers = rest::buyers(config, &workload).await.context("the clients can't be prepared")?;
         let sessions: Vec<_> = buyers.iter().filter_map(|it| Some((it.api.token()?, it.item))).collect();
         Generator::start(&addresses, &sessions, op, cores)
     }

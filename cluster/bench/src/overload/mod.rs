@@ -15,8 +15,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use agora_admin::out;
-use agora_launcher::{Cores, RunningCluster, StartOptions};
-use agora_process::ClusterFile;
+use agora_launcher::internal::StartOptions;
+use agora_launcher::{Cores, RunningCluster};
+use agora_process::internal::ClusterConfig;
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
@@ -76,11 +77,11 @@ impl OverloadArgs {
         let placement = halves.as_ref().map_or(Placement::Shared, Placement::apart);
         let (cluster_cores, own_cores) = halves.map(Into::into).unzip();
         let pin = |options: &mut StartOptions| options.cores.clone_from(&cluster_cores);
-        let file = match &self.data {
-            None => runner.start(Rtt::default(), &pin).await?.file(),
-            Some(data) => RunningCluster::find(data).await?.file(),
+        let config = match &self.data {
+            None => runner.start(Rtt::default(), &pin).await?.config(),
+            Some(data) => RunningCluster::find(data).await?.config(),
         };
-        let (capacity, steps) = runner.interruptible(self.sweep(&file, own_cores)).await?;
+        let (capacity, steps) = runner.interruptible(self.sweep(&config, own_cores)).await?;
         let curve = Curve::new(About::here(commit), self.op, self.seconds, placement, capacity, steps);
         self.output.publish(&curve)?;
         if let Some(folder) = &self.report {
@@ -91,8 +92,8 @@ impl OverloadArgs {
     }
 
     /// Returns the capacity, and a step for each multiple of it.
-    async fn sweep(&self, file: &ClusterFile, cores: Option<Cores>) -> Result<(f64, Vec<Step>)> {
-        let generator = Generator::prepare(file, self.op, cores.as_ref()).await?;
+    async fn sweep(&self, config: &ClusterConfig, cores: Option<Cores>) -> Result<(f64, Vec<Step>)> {
+        let generator = Generator::prepare(config, self.op, cores.as_ref()).await?;
         let length = Duration::from_secs(self.seconds);
         let capacity = match self.capacity {
             Some(given) => given.into(),

@@ -10,8 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agora_admin::{INTERRUPTED, Ports, interrupted, listen, out};
-use agora_launcher::{Cluster, StartOptions};
-use agora_process::{ClusterFile, Role, Shutdown};
+use agora_launcher::Cluster;
+use agora_launcher::internal::StartOptions;
+use agora_process::internal::ClusterConfig;
+use agora_process::{Role, Shutdown};
+use agora_workload::internal::{Callers, IS_OPTIMIZED, Proxies};
 use agora_workload::network::Network;
 use anyhow::{Context, Result};
 use futures::future::{LocalBoxFuture, join_all};
@@ -39,7 +42,7 @@ impl Runner {
         benchmark: impl AsyncFnOnce(&Runner) -> Result<ExitCode> + 'static,
     ) -> LocalBoxFuture<'static, Result<ExitCode>> {
         Box::pin(async {
-            out::warning((!agora_workload::internal::IS_OPTIMIZED).then(|| UNOPTIMIZED.to_owned()));
+            out::warning((!IS_OPTIMIZED).then(|| UNOPTIMIZED.to_owned()));
             let runner = Runner { shutdown: listen()?, clusters: RefCell::default() };
             let result = benchmark(&runner).await;
             runner.stop_clusters().await;
@@ -69,14 +72,14 @@ impl Runner {
         self.launch(directory, options, network).await
     }
 
-    /// Starts one full group with a proxy on every link. Clients of the returned file go through proxies too.
-    pub async fn start_proxied(&self, group: Role) -> Result<(Cluster, Network, ClusterFile)> {
+    /// Starts one full group with a proxy on every link. Clients of the returned configuration go through proxies too.
+    pub async fn start_proxied(&self, group: Role) -> Result<(Cluster, Network, ClusterConfig)> {
         let (directory, mut options) = self.options()?;
-        options.file.keep_only(group);
-        let (network, views, file) =
-            Network::with_clients(&options.file).await.context("can't start the link proxies")?;
+        options.config.keep_only(group);
+        let proxies = Proxies::start(&options.config, Callers::All).await;
+        let Proxies { network, views, outside } = proxies.context("can't start the link proxies")?;
         options.views = views;
-        Ok((self.launch(directory, options, Some(network.clone())).await?, network, file))
+        Ok((self.launch(directory, options, Some(network.clone())).await?, network, outside))
     }
 
     /// Stops the clusters started so far and deletes their data.
@@ -91,7 +94,7 @@ impl Runner {
         let mut options = StartOptions::standard(directory.path(), Ports::Free)?;
         options.shutdown = self.shutdown.clone();
         // A declined card would count as an error.
-        options.file.financial.approval_rate = 1.0;
+        options.config.financial.approval_rate = 1.0;
         Ok((directory, options))
     }
 
@@ -101,7 +104,7 @@ impl Runner {
         options: StartOptions,
         network: Option<Network>,
     ) -> Result<Cluster> {
-        match Cluster::start(options).await {
+        match options.start().await {
             Ok(cluster) => {
                 self.clusters.borrow_mut().push((cluster.clone(), directory, network));
                 Ok(cluster)

@@ -4,8 +4,9 @@ use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, io};
 
-use agora_launcher::StartOptions;
+use agora_launcher::internal::StartOptions;
 use agora_process::Role;
+use agora_workload::internal::{Callers, Proxies};
 use agora_workload::network::{Cut, Direction, Flow, Network};
 use serde::{Deserialize, Serialize};
 
@@ -35,12 +36,14 @@ impl Rtt {
         if self.is_zero() {
             return Ok(None);
         }
-        let (network, views) = Network::within_groups(&options.file).await?;
+        let Proxies { network, views, .. } = Proxies::start(&options.config, Callers::Groups).await?;
         let one_way = Flow::Delayed(self.duration() / 2);
         for (name, proxied) in views {
             network.inflict(Cut::of(&name, Direction::Both, one_way));
-            let view = options.views.entry(name).or_insert_with(|| options.file.clone());
-            Role::GROUPS.into_iter().for_each(|role| view.set_endpoints(role, proxied.endpoints(role)));
+            let view = options.views.entry(name).or_insert_with(|| options.config.clone());
+            Role::GROUPS
+                .into_iter()
+                .for_each(|role| *view.endpoints_mut(role) = proxied.endpoints(role).into());
         }
         Ok(Some(network))
     }
@@ -79,14 +82,15 @@ mod tests {
     async fn only_group_members_are_proxied_and_they_keep_their_own_settings() {
         let mut options = StartOptions::standard("data", Ports::Free).unwrap();
         options.replicate_ledger();
-        let mut slow = options.file.clone();
+        let mut slow = options.config.clone();
         slow.links.delay_ms_max = 25;
         options.views.insert("customer-1".into(), slow);
         let _network = Rtt(10.0).emulate(&mut options).await.unwrap();
         let slow = &options.views["customer-1"];
         assert_eq!((options.views.len(), slow.links.delay_ms_max), (13, 25));
-        assert_ne!(slow.customer[1], options.file.customer[1]);
-        let second = |file: &agora_process::ClusterFile| file.endpoints(Role::Financial).remove(1);
-        assert_ne!(second(&options.views["financial"]), second(&options.file));
+        assert_ne!(slow.customer[1], options.config.customer[1]);
+        let second =
+            |config: &agora_process::internal::ClusterConfig| config.endpoints(Role::Financial)[1].clone();
+        assert_ne!(second(&options.views["financial"]), second(&options.config));
     }
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use agora_admin::{Checksums, ProcessStatus};
-use agora_launcher::{Cluster, Request, Response, RunningCluster, call};
-use agora_process::{ClusterFile, Endpoint};
+use agora_admin::Checksums;
+use agora_admin::internal::ProcessStatus;
+use agora_launcher::internal::{Response, call};
+use agora_launcher::{Cluster, Request, RunningCluster};
+use agora_process::internal::{ClusterConfig, Endpoint};
 use anyhow::{Context, Result, bail};
 
 pub enum Site {
@@ -13,22 +15,22 @@ pub enum Site {
     /// `--data`: controlled through its launcher's socket.
     Launched(RunningCluster),
     /// `--config`: only its addresses are known.
-    Remote(Arc<ClusterFile>),
+    Remote(Arc<ClusterConfig>),
 }
 
 impl Site {
-    pub fn file(&self) -> Arc<ClusterFile> {
+    pub fn config(&self) -> Arc<ClusterConfig> {
         match self {
-            Site::Temporary(cluster) => cluster.file(),
-            Site::Launched(cluster) => cluster.file(),
-            Site::Remote(file) => Arc::clone(file),
+            Site::Temporary(cluster) => cluster.config(),
+            Site::Launched(cluster) => cluster.config(),
+            Site::Remote(config) => Arc::clone(config),
         }
     }
 
     pub async fn processes(&self) -> Result<Vec<ProcessStatus>> {
         Ok(match self {
-            Site::Temporary(cluster) => cluster.status(Checksums::Skip).await.processes,
-            Site::Launched(cluster) => cluster.status(Checksums::Skip).await?.processes,
+            Site::Temporary(cluster) => cluster.probe(Checksums::Skip).await.processes,
+            Site::Launched(cluster) => cluster.probe(Checksums::Skip).await?.processes,
             Site::Remote(_) => Vec::new(),
         })
     }
@@ -45,7 +47,7 @@ impl Site {
             Site::Launched(cluster) => {
                 // The launcher acknowledges a pause at once, but a kill only after the exit.
                 let pause = Request::Pause { name: name.to_owned() };
-                let Response::Done(name) = call(&cluster.file().data, &pause).await? else {
+                let Response::Done(name) = call(&cluster.config().data, &pause).await? else {
                     bail!("the launcher can't resolve {name}");
                 };
                 on_signal(Instant::now());

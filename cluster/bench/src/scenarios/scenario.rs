@@ -54,11 +54,11 @@ impl Scenario {
     }
 
     pub async fn victims(self, cluster: &Cluster) -> anyhow::Result<Vec<String>> {
-        let file = cluster.file();
+        let config = cluster.config();
         let names: Vec<&str> = match self {
             Scenario::NoFailure | Scenario::OnePercentLost | Scenario::FivePercentLost => Vec::new(),
             // Clients begin with the first frontends, so these are in use.
-            Scenario::Frontends => vec![&file.seller[0].name, &file.buyer[0].name],
+            Scenario::Frontends => vec![&config.seller[0].name, &config.buyer[0].name],
             Scenario::ProductFollower => vec!["product-follower"],
             Scenario::ProductLeader => vec!["product-leader"],
             Scenario::CustomerSequencer => vec!["customer-sequencer"],
@@ -70,7 +70,7 @@ impl Scenario {
             victims.push(cluster.resolve(name).await?);
         }
         if self == Scenario::TwoOfEach {
-            let another = file.customer.iter().find(|node| !victims.contains(&node.name));
+            let another = config.customer.iter().find(|node| !victims.contains(&node.name));
             victims.extend(another.map(|node| node.name.clone()));
         }
         Ok(victims)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_admin::out;
-use agora_launcher::StartOptions;
+use agora_launcher::internal::StartOptions;
 use anyhow::{Result, ensure};
 use indicatif::{HumanDuration, ProgressBar};
 
@@ -146,7 +146,7 @@ impl<'a> Sweep<'a> {
         let (position, began, samples) = (self.bar.position(), Instant::now(), Arc::default());
         let configure = |options: &mut StartOptions| {
             options.program = program.map(Path::to_owned);
-            options.file.links.loss = setting.scenario.loss();
+            options.config.links.loss = setting.scenario.loss();
         };
         let cluster = self.runner.start(self.rtt, &configure).await?;
         let mut running = pin!(run(self.runner, &cluster, *setting, &samples));

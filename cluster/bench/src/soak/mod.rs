@@ -9,8 +9,10 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_admin::{Checksums, ProcessStatus, Verdict, compare};
-use agora_launcher::{Cluster, StartOptions};
+use agora_admin::internal::{ProcessStatus, compare};
+use agora_admin::{Checksums, Verdict};
+use agora_launcher::Cluster;
+use agora_launcher::internal::StartOptions;
 use agora_process::Role;
 use anyhow::Result;
 use tokio::time::{sleep, timeout};
@@ -33,8 +35,8 @@ const CONNECTIONS: usize = 4;
 
 pub async fn run(args: &SoakArgs, runner: &Runner) -> Result<ExitCode> {
     let configure = |options: &mut StartOptions| {
-        options.file.keep_only(Role::Customer);
-        options.file.log.keep_slots = args.keep_log;
+        options.config.keep_only(Role::Customer);
+        options.config.log.keep_slots = args.keep_log;
     };
     let cluster = runner.start(Rtt::default(), &configure).await?;
     let report = runner.interruptible(measure(args, &cluster)).await?;
@@ -43,10 +45,10 @@ pub async fn run(args: &SoakArgs, runner: &Runner) -> Result<ExitCode> {
 }
 
 async fn measure(args: &SoakArgs, cluster: &Cluster) -> Result<Report> {
-    let file = cluster.file();
-    let victim = position(&args.down, &file.customer)?;
+    let config = cluster.config();
+    let victim = position(&args.down, &config.customer)?;
     let clients =
-        prepare(&file, &Workload::writes(Target::Customer, args.clients as usize, CONNECTIONS)).await?;
+        prepare(&config, &Workload::writes(Target::Customer, args.clients as usize, CONNECTIONS)).await?;
     cluster.kill(&args.down).await?;
     let (length, done) = (args.time + args.back_within + TAIL, CancellationToken::new());
     let recorder = Recorder::new(Pace::Open(args.rate.into()), Duration::ZERO, length)?;
@@ -57,9 +59,9 @@ async fn measure(args: &SoakArgs, cluster: &Cluster) -> Result<Report> {
         samples,
         back_after,
         took_state: cluster.log_of(&args.down)?.contains("installed a snapshot"),
-        nodes: file.customer.len(),
+        nodes: config.customer.len(),
         replicas: count_equal_replicas(cluster).await,
-        died: cluster.status(Checksums::Skip).await.processes.into_iter().filter_map(exit).collect(),
+        died: cluster.probe(Checksums::Skip).await.processes.into_iter().filter_map(exit).collect(),
     };
     Ok(Report::new(args, observed, &outcome))
 }
@@ -75,7 +77,7 @@ async fn watch(
     let mut samples = Vec::new();
     let mut sample = async |phase| {
         let (at_s, writes) = (began.elapsed().as_secs_f64(), recorder.successes());
-        let nodes = cluster.status(Checksums::Skip).await.of_role(Role::Customer).map(Usage::of).collect();
+        let nodes = cluster.probe(Checksums::Skip).await.of_role(Role::Customer).map(Usage::of).collect();
         let sample = Sample { phase, at_s, writes, nodes };
         args.output.print(&sample);
         samples.push(sample);
@@ -106,12 +108,12 @@ async fn wait_until_serving(cluster: &Cluster, name: &str, index: usize) {
         let is_in_roster = node.roster.iter().flatten().any(|member| member == name);
         node.name == name && node.ready && node.outside_because.is_none() && is_in_roster
     };
-    while !cluster.status(Checksums::Skip).await.processes.iter().any(has_rejoined) {
+    while !cluster.probe(Checksums::Skip).await.processes.iter().any(has_rejoined) {
         sleep(POLL_INTERVAL).await;
     }
     let probe = Workload { op: Op::Read, only_node: Some(index), ..Workload::writes(Target::Customer, 1, 1) };
     loop {
-        if let Ok([client]) = prepare(&cluster.file(), &probe).await.as_deref_mut()
+        if let Ok([client]) = prepare(&cluster.config(), &probe).await.as_deref_mut()
             && client.call().await.is_ok()
         {
             return;
@@ -123,7 +125,7 @@ async fn wait_until_serving(cluster: &Cluster, name: &str, index: usize) {
 async fn count_equal_replicas(cluster: &Cluster) -> Result<usize, String> {
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     loop {
-        let problem = match compare(&cluster.status(Checksums::Compute).await, Role::Customer) {
+        let problem = match compare(&cluster.probe(Checksums::Compute).await, Role::Customer) {
             Verdict::Agree { nodes, silent, .. } if silent.is_empty() => return Ok(nodes),
             Verdict::Differ { detail } => return Err(format!("replicas differ: {detail}")),
             Verdict::Agree { nodes, silent, .. } => {

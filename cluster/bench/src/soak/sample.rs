@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use agora_admin::{ProcessStatus, out, time};
+use agora_admin::internal::ProcessStatus;
+use agora_admin::{out, time};
 use agora_process::Log;
 use clap::Args;
 use serde::Serialize;
