@@ -150,7 +150,7 @@ mod tests {
     fn ended_reservations_count_against_the_limit_only_before_version_6() {
         let (mut db, now) = (ProductDb::default(), Timestamp(1));
         db.reservations.ended_count = RESERVATIONS_MAX + MARKS_MAX;
-        let lines = [agora_proto::product::ReserveLine { item: Some(Default::default()), quantity: 1 }];
+        let lines = [agora_proto::v1::product::ReserveLine { item: Some(Default::default()), quantity: 1 }];
         let codes = [5, 6].map(|max_version| {
             let report = Report { members: vec![0], max_version, dedup_budget_bytes: 1, ..Report::default() };
             db.apply(now, &report_command(report));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::v1::customer::{self, Address};
-use agora_proto::v1::product::ReservationState;
+use agora_proto::v1::product::{Reservation, ReservationState};
 use futures::FutureExt;
 
 use crate::app::{Caller, Context};
@@ -37,7 +37,7 @@ pub struct Order {
 /// The result of the forward steps.
 enum Decision {
     /// The reservation is committed.
-    Complete(agora_proto::product::Reservation),
+    Complete(Reservation),
     Compensate(Refusal, Charge),
 }
 
