@@ -58,11 +58,7 @@ fn unbalanced_item<'a>(history: &'a [Event], readings: &Readings) -> Option<Vec<
             (Action::AddUnits(delta), _) if event.is_possible() => {
                 let Ok(item) = event.key.parse() else { continue };
                 let (units, events) = accounts.entry(item).or_default();
-                if event.is_ok() {
-                    units.add(*delta)
-                } else {
-                    units.add_optional(*delta)
-                }
+                units.add_for(event, *delta);
                 events.push(event);
             }
             (Action::MakePurchase(cart), _) => {
@@ -109,11 +105,9 @@ fn listed(history: &[Event]) -> Range {
                 *registered.entry(item.item_id.to_string()).or_insert(0_u64) += offer.quantity;
             }
             (Action::AddItem(offer), _) => listed.add_optional(offer.quantity),
-            (Action::AddUnits(delta), _) if event.is_ok() => listed.add(*delta),
-            (Action::AddUnits(delta), _) => listed.add_optional(*delta),
+            (Action::AddUnits(delta), _) => listed.add_for(event, *delta),
             (Action::RemoveItem, _) => {
-                let units = -i128::from(registered.get(&event.key).copied().unwrap_or(0));
-                if event.is_ok() { listed.add(units) } else { listed.add_optional(units) }
+                listed.add_for(event, -i128::from(registered.get(&event.key).copied().unwrap_or(0)));
             }
             _ => {}
         }

@@ -11,7 +11,7 @@ use agora_clients::ItemId;
 
 use super::Check;
 use super::linear::{Model, Operation};
-use super::registers::{Parts, check_parts, operation, refusal};
+use super::registers::{Parts, check_parts, operation};
 use crate::history::{Action, Answer, CartSeen, Event, Outcome, Units};
 
 type Lines = BTreeMap<ItemId, u32>;
@@ -219,9 +219,8 @@ pub(super) fn check(history: &[Event]) -> Check {
     );
     let mut parts: Parts<String, Op> = Parts::new();
     for (index, event) in history.iter().enumerate().filter(|(_, event)| event.key.starts_with("cart:")) {
-        if let (Some(session), Some((kind, refused))) = (event.session, kind(event)) {
-            let make = if refused { refusal } else { operation };
-            parts.entry(event.key.clone()).or_default().push(make(index, event, Op { session, kind }));
+        if let (Some(session), Some(kind)) = (event.session, kind(event)) {
+            parts.entry(event.key.clone()).or_default().push(operation(index, event, Op { session, kind }));
         }
     }
     let mut unclear_from: BTreeMap<&str, u64> = BTreeMap::new();
@@ -246,21 +245,18 @@ pub(super) fn check(history: &[Event]) -> Check {
     check
 }
 
-/// Maps an event to a cart operation, and whether it is a refusal.
-fn kind(event: &Event) -> Option<(OpKind, bool)> {
+/// Maps an event to a cart operation.
+fn kind(event: &Event) -> Option<OpKind> {
     let cart = || if let Answer::Cart(cart) = &event.answer { Some(cart.clone()) } else { None };
     if event.outcome == Outcome::Fail {
-        let Answer::Refused { code } = &event.answer else { return None };
-        return match (&event.action, code.as_str()) {
-            (Action::SaveCart(expected), "saved_cart_conflict") => {
-                Some((OpKind::Conflicted(*expected), true))
-            }
-            (Action::RemoveFromCart(units), "not_in_cart") => Some((OpKind::NotInCart(*units), true)),
-            (Action::MakePurchase(_), "cart_empty") => Some((OpKind::Empty, true)),
+        return match (&event.action, event.refusal()?) {
+            (Action::SaveCart(expected), "saved_cart_conflict") => Some(OpKind::Conflicted(*expected)),
+            (Action::RemoveFromCart(units), "not_in_cart") => Some(OpKind::NotInCart(*units)),
+            (Action::MakePurchase(_), "cart_empty") => Some(OpKind::Empty),
             _ => None,
         };
     }
-    let kind = match &event.action {
+    Some(match &event.action {
         Action::LoginBuyer if event.is_ok() => OpKind::Opened,
         Action::LogoutBuyer => OpKind::Closed,
         Action::AddToCart(units) => OpKind::Added(*units, cart()),
@@ -279,8 +275,7 @@ fn kind(event: &Event) -> Option<(OpKind, bool)> {
             _ => cart.iter().map(|units| (units.item_id, units.quantity)).collect(),
         }),
         _ => return None,
-    };
-    Some((kind, false))
+    })
 }
 
 /// A purchase of unknown outcome and unknown content.

@@ -62,16 +62,11 @@ fn votes(history: &[Event]) -> HashMap<ItemId, HashMap<u32, FinalVote<'_>>> {
 }
 
 fn count(range: &mut Range, final_vote: &FinalVote<'_>, vote: Vote) {
-    let possible: BTreeSet<bool> = final_vote
-        .in_doubt
-        .iter()
-        .map(|doubt| *doubt == vote)
-        .chain([final_vote.last == Some(vote)])
-        .collect();
-    match (possible.contains(&true), possible.contains(&false)) {
-        (true, false) => range.add(1),
-        (true, true) => range.add_optional(1),
-        (false, _) => {}
+    let is_last = final_vote.last == Some(vote);
+    if is_last && final_vote.in_doubt.iter().all(|doubt| *doubt == vote) {
+        range.add(1);
+    } else if is_last || final_vote.in_doubt.contains(&vote) {
+        range.add_optional(1);
     }
 }
 

@@ -50,16 +50,11 @@ pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> 
     for (user_id, reading) in &readings.sellers {
         let seller = sellers.get(user_id).copied().unwrap_or(u32::MAX);
         for item in &reading.items {
-            check.require(
-                found.insert(item.item_id, item).is_none(),
-                || format!("{} is listed twice", item.item_id),
-                expectations
-                    .items
-                    .get(&item.item_id)
-                    .into_iter()
-                    .flat_map(|expected| expected.events.iter().copied()),
-            );
-            if !expectations.items.contains_key(&item.item_id) {
+            let expected = expectations.items.get(&item.item_id);
+            let evidence = expected.into_iter().flat_map(|expected| expected.events.iter().copied());
+            let twice = || format!("{} is listed twice", item.item_id);
+            check.require(found.insert(item.item_id, item).is_none(), twice, evidence);
+            if expected.is_none() {
                 unexpected(&mut check, &expectations, seller, item);
             }
         }
@@ -122,8 +117,7 @@ fn change<'a>(expectations: &mut Expectations<'a>, event: &'a Event) {
     expected.events.push(event);
     match (&event.action, event.is_ok()) {
         (Action::SetPrice(price), _) => expected.prices.push((event, *price)),
-        (Action::AddUnits(delta), true) => expected.units.add(*delta),
-        (Action::AddUnits(delta), false) => expected.units.add_optional(*delta),
+        (Action::AddUnits(delta), _) => expected.units.add_for(event, *delta),
         (Action::RemoveItem, true) => expected.removed = Removed::Yes,
         (Action::RemoveItem, false) => expected.removed = Removed::Perhaps,
         _ => {}

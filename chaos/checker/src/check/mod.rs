@@ -109,10 +109,6 @@ impl Check {
         }
     }
 
-    fn examine(&mut self) {
-        self.examined += 1;
-    }
-
     /// Counts one examined condition, and records a violation if it is false.
     fn require<'a>(
         &mut self,
@@ -120,7 +116,7 @@ impl Check {
         what: impl FnOnce() -> String,
         evidence: impl IntoIterator<Item = &'a Event>,
     ) {
-        self.examine();
+        self.examined += 1;
         if !valid {
             self.violate(what(), evidence);
         }
@@ -163,15 +159,9 @@ fn shortened<'a>(mut evidence: Vec<&'a Event>, failing: Option<&Event>) -> (Vec<
     evidence.sort_by_key(|event| event.start_ns);
     let omitted = evidence.len().saturating_sub(EVIDENCE_MAX);
     if omitted > 0 {
-        let kept = EVIDENCE_MAX / 2..EVIDENCE_MAX / 2 + omitted;
-        let mut position = 0;
-        let pinned =
-            evidence.get(kept.clone()).unwrap_or_default().iter().copied().find(|it| failing == Some(*it));
-        evidence.retain(|_| {
-            position += 1;
-            !kept.contains(&(position - 1))
-        });
-        if let (Some(pinned), Some(first_after_cut)) = (pinned, evidence.get_mut(kept.start)) {
+        let cut = EVIDENCE_MAX / 2;
+        let pinned = evidence.drain(cut..cut + omitted).find(|it| failing == Some(*it));
+        if let (Some(pinned), Some(first_after_cut)) = (pinned, evidence.get_mut(cut)) {
             // Replace the first event after the cut.
             *first_after_cut = pinned;
         }

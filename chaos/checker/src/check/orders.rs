@@ -10,10 +10,8 @@ use agora_clients::model::LineStatus;
 
 use super::Check;
 use super::linear::Model;
-use super::registers::{Parts, check_parts, operation, refusal};
-use crate::history::{
-    Action, Answer, Event, LineChange, LineId, LineSeen, Outcome, address_for, address_text,
-};
+use super::registers::{Parts, check_parts, operation};
+use crate::history::{Action, Answer, Event, LineChange, LineId, LineSeen, address_for, address_text};
 
 struct Line;
 
@@ -85,11 +83,11 @@ pub(super) fn check_lines(check: &mut Check, history: &[Event], calls: &[Event])
     for (index, event) in calls.iter().enumerate() {
         let op = if let Some((line, seen)) = LineSeen::of(event) {
             addresses.check(check, &line, &seen, event);
-            operation(index, event, Op::Seen(seen))
+            Op::Seen(seen)
         } else if let Some((_, change)) = LineChange::of(event) {
-            match refusal_code(event) {
-                _ if event.is_possible() => operation(index, event, Op::Changed(change)),
-                Some("status_conflict") => refusal(index, event, Op::Conflicted(change)),
+            match event.refusal() {
+                _ if event.is_possible() => Op::Changed(change),
+                Some("status_conflict") => Op::Conflicted(change),
                 // Clients change only their own lines, of acknowledged purchases.
                 Some("purchase_not_found") => {
                     check.violate(format!("{} was bought, and then not found", event.key), [event]);
@@ -100,16 +98,9 @@ pub(super) fn check_lines(check: &mut Check, history: &[Event], calls: &[Event])
         } else {
             continue;
         };
-        parts.entry(event.key.clone()).or_default().push(op);
+        parts.entry(event.key.clone()).or_default().push(operation(index, event, op));
     }
     check_parts(check, &Line, calls, &parts);
-}
-
-fn refusal_code(event: &Event) -> Option<&str> {
-    match (&event.answer, event.outcome) {
-        (Answer::Refused { code }, Outcome::Fail) => Some(code),
-        _ => None,
-    }
 }
 
 /// The addresses that buyers gave.
@@ -150,9 +141,7 @@ fn coverage(history: &[Event]) -> String {
     let (mut shipped, mut cancelled, mut refunded, mut conflicts) = (0, 0, 0, 0);
     for event in history {
         match LineChange::of(event) {
-            Some(_) if !event.is_ok() => {
-                conflicts += u64::from(refusal_code(event) == Some("status_conflict"))
-            }
+            Some(_) if !event.is_ok() => conflicts += u64::from(event.refusal() == Some("status_conflict")),
             Some((_, LineChange::Ship(_))) => shipped += 1,
             Some((_, LineChange::Cancel)) => cancelled += 1,
             Some((_, LineChange::Refund(_))) => refunded += 1,

@@ -4,13 +4,11 @@
 //! price. A purchase reads the price at its reservation, which lies within the call. Items whose registration
 //! is in doubt have unknown ids and are skipped.
 
-use std::collections::{BTreeSet, HashSet};
-
 use agora_clients::{Cents, ItemId};
 
 use super::Check;
 use super::linear::Model;
-use super::registers::{Parts, check_parts, operation, refusal};
+use super::registers::{by_item, check_parts};
 use crate::history::{Action, Answer, Event, Outcome};
 
 struct Price;
@@ -59,17 +57,7 @@ impl Model for Price {
 
 pub(super) fn check(history: &[Event]) -> Check {
     let mut check = Check::new("prices", "prices are linearizable: every read returns the latest price");
-    let registered = registered(history);
-    let mut parts: Parts<ItemId, Op> = Parts::new();
-    for (index, event) in history.iter().enumerate() {
-        let make = if event.outcome == Outcome::Fail { refusal } else { operation };
-        for (item, op) in operations(event) {
-            if registered.contains(&item) {
-                parts.entry(item).or_default().push(make(index, event, op));
-            }
-        }
-    }
-    check_parts(&mut check, &Price, history, &parts);
+    check_parts(&mut check, &Price, history, &by_item(history, operations));
     check
 }
 
@@ -92,22 +80,10 @@ fn operations(event: &Event) -> Vec<(ItemId, Op)> {
             purchase.lines.iter().map(|line| (line.item_id, Op::Seen(line.price))).collect()
         }
         (_, _, Outcome::Ok) => {
-            // An item that moves may appear on two pages, but counts only once per page.
-            let mut seen = HashSet::new();
-            let once = event.items_seen().iter().filter(|item| seen.insert(item.item_id));
-            once.map(|item| (item.item_id, Op::Seen(item.price))).collect()
+            event.distinct_items().map(|item| (item.item_id, Op::Seen(item.price))).collect()
         }
         _ => Vec::new(),
     }
-}
-
-/// Items whose registration was acknowledged.
-pub(super) fn registered(history: &[Event]) -> BTreeSet<ItemId> {
-    let new = |event: &Event| match &event.answer {
-        Answer::Registered(item) if event.is_ok() && !item.merged => Some(item.item_id),
-        _ => None,
-    };
-    history.iter().filter_map(new).collect()
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> 
         "purchases",
         "an acknowledged purchase is recorded once, with what was in the cart, at the items' prices",
     );
-    let (prices, priced) = (prices(history), priced(history));
+    let prices = prices(history);
     let (of_client, of_purchase) = (of_client(history), of_purchase(history));
     let none = Vec::new();
     let mut ids = HashSet::new();
@@ -27,7 +27,7 @@ pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> 
             let id = purchase.purchase_id.as_str();
             let calls = of_purchase.get(id).map(Vec::as_slice).unwrap_or_default();
             check.require(ids.insert(id), twice, purchase_evidence(calls, events));
-            consistent(&mut check, purchase, &prices, &priced, &purchase_evidence(calls, events));
+            consistent(&mut check, purchase, &prices, &purchase_evidence(calls, events));
         }
         acknowledged(&mut check, &buyer.username, events, recorded);
         newest_is_listed(&mut check, events);
@@ -75,25 +75,11 @@ fn purchase_evidence<'a>(calls: &[&'a Event], of_buyer: &[&'a Event]) -> Vec<&'a
     }
 }
 
-/// The calls that set each item's price.
-fn priced(history: &[Event]) -> HashMap<ItemId, Vec<&Event>> {
-    let mut priced: HashMap<ItemId, Vec<&Event>> = HashMap::new();
-    for event in history.iter().filter(|event| event.is_possible()) {
-        let item = match (&event.action, &event.answer) {
-            (Action::AddItem(_), Answer::Registered(item)) => Some(item.item_id),
-            (Action::SetPrice(_), _) => event.key.parse().ok(),
-            _ => None,
-        };
-        if let Some(item) = item {
-            priced.entry(item).or_default().push(event);
-        }
-    }
-    priced
-}
+/// All prices that each item may ever have had, and the calls that set them.
+type Prices<'a> = HashMap<ItemId, (BTreeSet<Cents>, Vec<&'a Event>)>;
 
-/// All prices that each item may ever have had.
-fn prices(history: &[Event]) -> HashMap<ItemId, BTreeSet<Cents>> {
-    let mut prices: HashMap<ItemId, BTreeSet<Cents>> = HashMap::new();
+fn prices(history: &[Event]) -> Prices<'_> {
+    let mut prices = Prices::new();
     for event in history.iter().filter(|event| event.is_possible()) {
         let priced = match (&event.action, &event.answer) {
             (Action::AddItem(offer), Answer::Registered(item)) => Some((item.item_id, offer.price)),
@@ -101,19 +87,15 @@ fn prices(history: &[Event]) -> HashMap<ItemId, BTreeSet<Cents>> {
             _ => None,
         };
         if let Some((id, price)) = priced {
-            prices.entry(id).or_default().insert(price);
+            let (known, setters) = prices.entry(id).or_default();
+            known.insert(price);
+            setters.push(event);
         }
     }
     prices
 }
 
-fn consistent(
-    check: &mut Check,
-    purchase: &PurchaseSeen,
-    prices: &HashMap<ItemId, BTreeSet<Cents>>,
-    priced: &HashMap<ItemId, Vec<&Event>>,
-    calls: &[&Event],
-) {
+fn consistent(check: &mut Check, purchase: &PurchaseSeen, prices: &Prices<'_>, calls: &[&Event]) {
     let id = &purchase.purchase_id;
     let sum: u64 = purchase.lines.iter().map(|line| line.price.0 * u64::from(line.quantity)).sum();
     check.require(
@@ -123,11 +105,11 @@ fn consistent(
     );
     for line in &purchase.lines {
         // The prices of an item whose registration is in doubt are unknown.
-        let known = prices.get(&line.item_id).is_none_or(|prices| prices.contains(&line.price));
+        let item = prices.get(&line.item_id);
         check.require(
-            known,
+            item.is_none_or(|(known, _)| known.contains(&line.price)),
             || format!("purchase {id} paid {} for {}, which it never cost", line.price, line.item_id),
-            priced.get(&line.item_id).into_iter().flatten().chain(calls).copied(),
+            item.into_iter().flat_map(|(_, setters)| setters).chain(calls).copied(),
         );
     }
 }

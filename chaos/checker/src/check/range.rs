@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::history::Event;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Range {
     pub min: i128,
@@ -20,6 +22,11 @@ impl Range {
         let amount = amount.into();
         self.min += amount.min(0);
         self.max += amount.max(0);
+    }
+
+    /// Adds the term of an operation that succeeded or is in doubt.
+    pub fn add_for(&mut self, event: &Event, amount: impl Into<i128>) {
+        if event.is_ok() { self.add(amount) } else { self.add_optional(amount) }
     }
 
     pub fn contains(&self, value: impl Into<i128>) -> bool {

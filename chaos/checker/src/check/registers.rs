@@ -1,24 +1,40 @@
 //! Runs the linearizability checker on each object's subhistory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+
+use agora_clients::ItemId;
 
 use super::Check;
 use super::linear::{Model, Operation, Verdict, explain};
-use crate::history::Event;
+use crate::history::{Answer, Event, Outcome};
 
 /// Operations by object.
 pub(super) type Parts<K, O> = BTreeMap<K, Vec<Operation<O>>>;
 
-/// The operation for `history[index]`. It has no end time unless it succeeded.
+/// The operation for `history[index]`. A refusal has an end time too, because it observes the state.
 pub(super) fn operation<O>(index: usize, event: &Event, op: O) -> Operation<O> {
-    let end_ns = if event.is_ok() { event.end_ns } else { None };
+    let end_ns = event.end_ns.filter(|_| event.outcome != Outcome::Info);
     Operation { op, index, start_ns: event.start_ns, end_ns }
 }
 
-/// The operation for a refused call, which also observes the state.
-pub(super) fn refusal<O>(index: usize, event: &Event, op: O) -> Operation<O> {
-    Operation { op, index, start_ns: event.start_ns, end_ns: event.end_ns }
+/// The operations on each item whose registration was acknowledged.
+pub(super) fn by_item<O>(
+    history: &[Event],
+    operations: impl Fn(&Event) -> Vec<(ItemId, O)>,
+) -> Parts<ItemId, O> {
+    let new = |event: &Event| match &event.answer {
+        Answer::Registered(item) if event.is_ok() && !item.merged => Some(item.item_id),
+        _ => None,
+    };
+    let registered: BTreeSet<ItemId> = history.iter().filter_map(new).collect();
+    let mut parts = Parts::new();
+    for (index, event) in history.iter().enumerate() {
+        for (item, op) in operations(event).into_iter().filter(|(item, _)| registered.contains(item)) {
+            parts.entry(item).or_default().push(operation(index, event, op));
+        }
+    }
+    parts
 }
 
 pub(super) fn check_parts<K: Ord + Display, M: Model>(
@@ -26,9 +42,7 @@ pub(super) fn check_parts<K: Ord + Display, M: Model>(
     model: &M,
     history: &[Event],
     parts: &Parts<K, M::Op>,
-) where
-    M::Op: Clone,
-{
+) {
     check_parts_with(check, model, history, parts, |_, _| Default::default());
 }
 
@@ -39,9 +53,7 @@ pub(super) fn check_parts_with<'a, K: Ord + Display, M: Model>(
     history: &'a [Event],
     parts: &Parts<K, M::Op>,
     more: impl Fn(&K, &Event) -> (String, Vec<&'a Event>),
-) where
-    M::Op: Clone,
-{
+) {
     for (key, operations) in parts {
         check.examined += operations.len() as u64;
         match explain(model, operations) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Check;
 use super::linear::{Model, Operation};
-use super::registers::{Parts, check_parts};
+use super::registers::{Parts, check_parts, operation};
 use crate::history::{Action, Answer, Event, Outcome};
 
 /// A session lives at least this long after its last use.
@@ -195,8 +195,7 @@ fn operations(
             last.add(event);
         }
         last.add_possible(event);
-        let end_ns = event.end_ns.filter(|_| event.outcome != Outcome::Info);
-        operations.extend(op.map(|op| Operation { op, index: *index, start_ns: event.start_ns, end_ns }));
+        operations.extend(op.map(|op| operation(*index, event, op)));
     }
     operations
 }
@@ -208,14 +207,12 @@ fn is_unknown_at_login(event: &Event) -> bool {
 
 /// Maps an event to an operation on its session.
 fn op(event: &Event) -> Option<Op> {
-    match (&event.action, &event.answer, event.outcome) {
+    match (&event.action, event.refusal(), event.outcome) {
         (Action::LoginBuyer | Action::LoginSeller, _, Outcome::Ok) => Some(Op::Opened),
         (Action::LoginBuyer | Action::LoginSeller, ..) => None,
         (Action::LogoutBuyer | Action::LogoutSeller, _, Outcome::Ok | Outcome::Info) => Some(Op::Ended),
-        (_, Answer::Refused { code }, Outcome::Fail) if code == "invalid_session" => Some(Op::Refused),
-        (_, Answer::Refused { code }, Outcome::Fail) if AUTHENTICATED_REFUSALS.contains(&code.as_str()) => {
-            Some(Op::Served)
-        }
+        (_, Some("invalid_session"), _) => Some(Op::Refused),
+        (_, Some(code), _) if AUTHENTICATED_REFUSALS.contains(&code) => Some(Op::Served),
         (_, _, Outcome::Ok) => Some(Op::Served),
         _ => None,
     }

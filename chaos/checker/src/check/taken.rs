@@ -13,7 +13,7 @@ use agora_clients::ItemId;
 
 use super::restocks::Restocks;
 use super::tally::{Sums, Tally};
-use crate::history::{Action, Answer, Event, Outcome};
+use crate::history::{Action, Answer, Event};
 
 /// Refusals that imply that no reservation remains.
 const SETTLED: [&str; 5] =
@@ -91,11 +91,7 @@ impl Taken {
 
 /// When the outcome of a purchase's reservation became known.
 fn decided_ns(event: &Event) -> Option<u64> {
-    let is_settled = match (&event.answer, event.outcome) {
-        (_, Outcome::Ok) => true,
-        (Answer::Refused { code }, Outcome::Fail) => SETTLED.contains(&code.as_str()),
-        _ => false,
-    };
+    let is_settled = event.is_ok() || event.refusal().is_some_and(|code| SETTLED.contains(&code));
     event.end_ns.filter(|_| is_settled)
 }
 

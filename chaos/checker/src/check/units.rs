@@ -3,13 +3,12 @@
 //! Only sellers' changes are linearized. Every response reports the stock, so a lost or duplicated change
 //! contradicts the next one. Purchases and restocks enter as bounds, from `taken`.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use agora_clients::ItemId;
 
 use super::linear::Model;
-use super::prices::registered;
-use super::registers::{Parts, check_parts_with, operation, refusal};
+use super::registers::{by_item, check_parts_with};
 use super::taken::{Added, Gone, Taken};
 use super::{Check, shortage};
 use crate::history::{Action, Answer, Event, LineChange, Outcome};
@@ -85,17 +84,9 @@ pub(super) fn check(history: &[Event]) -> Check {
         "units",
         "units on sale are linearizable: each update applies once, and reads see the latest",
     );
-    let (registered, by_name, added) = (registered(history), by_name(history), Added::of(history));
+    let (by_name, added) = (by_name(history), Added::of(history));
     let taken = Taken::of(history, &added);
-    let mut parts: Parts<ItemId, Op> = Parts::new();
-    for (index, event) in history.iter().enumerate() {
-        let make = if event.outcome == Outcome::Fail { refusal } else { operation };
-        for (item, op) in operations(event, &taken, &by_name) {
-            if registered.contains(&item) {
-                parts.entry(item).or_default().push(make(index, event, op));
-            }
-        }
-    }
+    let parts = by_item(history, |event| operations(event, &taken, &by_name));
     check_parts_with(&mut check, &Units, history, &parts, |item, last| {
         purchase_context(history, &taken, *item, last)
     });
@@ -124,15 +115,12 @@ fn operations(event: &Event, taken: &Taken, by_name: &ByName<'_>) -> Vec<(ItemId
             let returned = if let Answer::Units(units) = answer { Some(units.quantity) } else { None };
             of_item(&|item| Op::Added(*delta, returned.map(|units| on_sale(item, units))))
         }
-        (Action::AddUnits(delta), Answer::Refused { code }, Outcome::Fail)
-            if code == "insufficient_stock" =>
-        {
+        (Action::AddUnits(delta), ..) if event.refusal() == Some("insufficient_stock") => {
             of_item(&|item| Op::Fewer(on_sale(item, delta.unsigned_abs())))
         }
         (Action::RemoveItem, _, Outcome::Ok | Outcome::Info) => of_item(&|_| Op::Removed),
         (_, _, Outcome::Ok) => {
-            let mut seen = HashSet::new();
-            let once = event.items_seen().iter().filter(|item| seen.insert(item.item_id));
+            let once = event.distinct_items();
             once.map(|item| (item.item_id, Op::Seen(on_sale(item.item_id, item.quantity)))).collect()
         }
         _ => Vec::new(),

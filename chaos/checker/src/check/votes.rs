@@ -1,6 +1,6 @@
 //! Checks that votes are linearizable: a read counts each buyer's last vote once.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use agora_clients::ItemId;
 use agora_clients::model::{Feedback, Vote};
@@ -15,24 +15,18 @@ struct Votes;
 #[derive(Clone, Copy, Debug)]
 enum Op {
     /// The client, its vote, and the returned counts.
-    Given(u32, Up, Option<(u64, u64)>),
+    Given(u32, Vote, Option<(u64, u64)>),
     Seen(u64, u64),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Up {
-    Yes,
-    No,
-}
-
-fn count(votes: &BTreeMap<u32, Up>) -> (u64, u64) {
-    let up = votes.values().filter(|vote| **vote == Up::Yes).count() as u64;
+fn count(votes: &BTreeMap<u32, Vote>) -> (u64, u64) {
+    let up = votes.values().filter(|vote| **vote == Vote::Up).count() as u64;
     (up, votes.len() as u64 - up)
 }
 
 impl Model for Votes {
     /// Each client's current vote.
-    type State = BTreeMap<u32, Up>;
+    type State = BTreeMap<u32, Vote>;
     type Op = Op;
 
     fn initial(&self) -> Self::State {
@@ -75,16 +69,11 @@ pub(super) fn check(history: &[Event]) -> Check {
                 Answer::Feedback(Feedback { thumbs_up, thumbs_down }) => Some((thumbs_up, thumbs_down)),
                 _ => None,
             };
-            let vote = if vote == Vote::Up { Up::Yes } else { Up::No };
-            parts.entry(item).or_default().push(operation(
-                index,
-                event,
-                Op::Given(event.client, vote, returned),
-            ));
+            let op = Op::Given(event.client, vote, returned);
+            parts.entry(item).or_default().push(operation(index, event, op));
             continue;
         }
-        let mut seen = HashSet::new();
-        for item in event.items_seen().iter().filter(|item| seen.insert(item.item_id)) {
+        for item in event.distinct_items() {
             let op = Op::Seen(item.thumbs_up, item.thumbs_down);
             parts.entry(item.item_id).or_default().push(operation(index, event, op));
         }

@@ -1,5 +1,7 @@
 //! One operation in a history, and its JSON form.
 
+use std::collections::HashSet;
+
 use agora_clients::ItemId;
 use serde::de::Error as _;
 use serde::ser::{Error as _, SerializeStruct};
@@ -70,6 +72,20 @@ impl Event {
             (Action::GetItem | Action::SetPrice(_), Answer::Item(item)) => std::slice::from_ref(item),
             (Action::ListItems | Action::SearchItems { .. }, Answer::Items(items)) => items,
             _ => &[],
+        }
+    }
+
+    /// An item that moves may appear on two pages, but counts only once per page.
+    pub(crate) fn distinct_items(&self) -> impl Iterator<Item = &ItemSeen> {
+        let mut seen = HashSet::new();
+        self.items_seen().iter().filter(move |item| seen.insert(item.item_id))
+    }
+
+    /// The error code, if the call was refused and had no effect.
+    pub(crate) fn refusal(&self) -> Option<&str> {
+        match (&self.answer, self.outcome) {
+            (Answer::Refused { code }, Outcome::Fail) => Some(code),
+            _ => None,
         }
     }
 

@@ -14,10 +14,7 @@ const SHRINK_TIME_MAX: Duration = Duration::from_secs(5);
 const SHRINK_CONFIGURATIONS_MAX: usize = 5_000;
 
 /// Checks linearizability, and shrinks the counterexample if there is one.
-pub(in super::super) fn explain<M: Model>(model: &M, operations: &[Operation<M::Op>]) -> Verdict
-where
-    M::Op: Clone,
-{
+pub(in super::super) fn explain<M: Model>(model: &M, operations: &[Operation<M::Op>]) -> Verdict {
     let begin = || vec![Configuration::initial(model.initial())];
     match search(model, operations, begin(), None, CONFIGURATIONS_MAX) {
         Outcome::Linearizable => Verdict::Linearizable,
@@ -63,10 +60,7 @@ fn evidence<M: Model>(
     operations: &[Operation<M::Op>],
     moment: &Moment<M::State>,
     last: u32,
-) -> Evidence
-where
-    M::Op: Clone,
-{
+) -> Evidence {
     let end = operations.get(last as usize).and_then(|last| last.end_ns).unwrap_or(u64::MAX);
     let numbered = operations.iter().zip(0_u32..).map(|(operation, number)| (number, operation));
     let within = |(number, operation): &(u32, &Operation<M::Op>)| {
@@ -93,10 +87,7 @@ where
 }
 
 /// Removes operations greedily. Reads go first, because a write may be needed only to explain a read.
-fn shrink<M: Model>(model: &M, part: &mut Counterexample<'_, M::Op>, moment: &Moment<M::State>, last: u32)
-where
-    M::Op: Clone,
-{
+fn shrink<M: Model>(model: &M, part: &mut Counterexample<'_, M::Op>, moment: &Moment<M::State>, last: u32) {
     let (begun, mut tries) = (Instant::now(), 0);
     for reads in [true, false] {
         let mut at = 0;
@@ -128,10 +119,7 @@ fn still_fails<M: Model>(
     part: &Counterexample<'_, M::Op>,
     moment: &Moment<M::State>,
     last: u32,
-) -> bool
-where
-    M::Op: Clone,
-{
+) -> bool {
     let Counterexample { kept, removed } = part;
     let certain = kept.iter().map(|(number, operation)| (*number, (*operation).clone()));
     let possible = removed.iter().map(|(number, operation)| {

@@ -28,7 +28,7 @@ pub(super) trait Model {
     /// Equal states must behave identically.
     type State: Clone + Eq + Hash + Debug;
     /// An operation with its response, if known.
-    type Op;
+    type Op: Clone;
 
     fn initial(&self) -> Self::State;
 
