@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -78,8 +77,22 @@ async fn run_on_new_cluster(
     shutdown: &Shutdown,
 ) -> anyhow::Result<Report> {
     let data = Data::new(arguments.data.as_deref())?;
+    // A violation may be known before the final checks, which can be interrupted.
     let mut is_broken = false;
-    let outcome = run_in_directory(data.path(), arguments, schedule, history, shutdown, &mut is_broken).await;
+    let running = async {
+        let testbed = Testbed::start(data.path(), &schedule.plan, arguments, shutdown).await?;
+        let recording = record(arguments, schedule, &testbed, history, shutdown).await;
+        // Stop the cluster before the slow checks, which do not need it.
+        let violations = testbed.cluster.leave().await;
+        let mut recording = recording?;
+        // A second signal kills every process, so their exits mean nothing.
+        if !shutdown.hurry.is_cancelled() {
+            recording.record_bad_exits(&testbed.cluster, &violations);
+        }
+        is_broken = recording.checks.iter().any(Check::broken);
+        evaluate(recording, arguments, schedule.plan.clone(), shutdown).await
+    };
+    let outcome = running.await;
     // An interrupted run keeps its data only as evidence of a violation.
     let keeps = match &outcome {
         Ok(Report { ending: Ending::Held, .. }) => false,
@@ -90,28 +103,6 @@ async fn run_on_new_cluster(
         say!("The cluster's data and logs are kept in {}", data.keep().display());
     }
     outcome
-}
-
-/// Sets `is_broken` if a violation is known before the final checks, which can be interrupted.
-async fn run_in_directory(
-    data: PathBuf,
-    arguments: &RunArguments,
-    schedule: &Schedule,
-    history: Option<File>,
-    shutdown: &Shutdown,
-    is_broken: &mut bool,
-) -> anyhow::Result<Report> {
-    let testbed = Testbed::start(data, &schedule.plan, arguments, shutdown).await?;
-    let recording = record(arguments, schedule, &testbed, history, shutdown).await;
-    // Stop the cluster before the slow checks, which do not need it.
-    let violations = testbed.cluster.leave().await;
-    let mut recording = recording?;
-    // A second signal kills every process, so their exits mean nothing.
-    if !shutdown.hurry.is_cancelled() {
-        recording.record_bad_exits(&testbed.cluster, &violations);
-    }
-    *is_broken = recording.checks.iter().any(Check::broken);
-    evaluate(recording, arguments, schedule.plan.clone(), shutdown).await
 }
 
 /// Runs the checks, which are slow. A second signal abandons them.
@@ -269,7 +260,12 @@ impl Recording {
     }
 
     /// Waits for recovery, then reads the final state. Reads it even without recovery, to show what was lost.
-    async fn read_final_state(&mut self, testbed: &Testbed, workload: AfterFaults, arguments: &RunArguments) {
+    async fn read_final_state(
+        &mut self,
+        testbed: &Testbed,
+        workload: Option<Workload>,
+        arguments: &RunArguments,
+    ) {
         let is_broken = self.checks.iter().any(Check::broken);
         let within = if is_broken { FINISH_BROKEN_WITHIN } else { arguments.finish_within() };
         let unhealthy = match testbed.cluster.wait_ready(within).await {
@@ -280,7 +276,7 @@ impl Recording {
                 return;
             }
         };
-        if let (AfterFaults::Drained(mut workload), None) = (workload, &unhealthy) {
+        if let (Some(mut workload), None) = (workload, &unhealthy) {
             workload.look_back().await;
         }
         let converge_within =
@@ -317,20 +313,8 @@ impl Recording {
         }
     }
 
-    fn evaluate(self, arguments: &RunArguments, plan: Plan) -> Report {
-        let Recording {
-            recorder,
-            timeline,
-            people,
-            config,
-            mut writes,
-            mut checks,
-            backups,
-            state,
-            mut failure,
-            from_ns,
-            until_ns,
-        } = self;
+    fn evaluate(mut self, arguments: &RunArguments, plan: Plan) -> Report {
+        let Recording { recorder, people, mut checks, state, mut failure, from_ns, until_ns, .. } = self;
         let call_errors = recorder.errors();
         let (history, written) = recorder.finish();
         if let Err(error) = written {
@@ -341,20 +325,22 @@ impl Recording {
         if plan.kind == Kind::Frontends && kept_running {
             checks.push(answers(history.len(), &call_errors));
         }
-        checks.extend(backups.map(|backups| backups.check(&history)));
+        checks.extend(self.backups.map(|backups| backups.check(&history)));
         checks.extend(check_history(&history));
         if let Some(FinalState { readings, orders }) = &state {
             checks.extend(check_final_state(&history, readings, orders, &people));
         }
         let readings = state.map(|state| state.readings);
-        let timeline = timeline.entries();
+        let timeline = self.timeline.entries();
         let ends = history.iter().filter_map(|event| event.end_ns);
         let end_ns = ends.chain(timeline.last().map(|entry| entry.at_ns)).max().unwrap_or_default();
         let bars = bars(&timeline, end_ns);
         if arguments.size().pause_max <= liveness::THINK_TIME_MAX {
-            writes.extend(Writes::of_clients(&history));
+            self.writes.extend(Writes::of_clients(&history));
         }
-        checks.extend(kept_running.then(|| liveness::check(&config, &writes, &bars, from_ns..until_ns)));
+        if kept_running {
+            checks.push(liveness::check(&self.config, &self.writes, &bars, from_ns..until_ns));
+        }
         let availability = Availability::of(&history, &bars, from_ns, until_ns);
         // The final power cut does not count: the workload has stopped by then.
         let is_fault = |bar: &&Bar| bar.from_ns < until_ns;
@@ -400,19 +386,12 @@ fn answers(operations: usize, call_errors: &BTreeMap<String, u64>) -> Check {
 }
 
 struct FaultPhase {
-    workload: AfterFaults,
+    /// `None` if calls in flight were abandoned, and have unknown outcomes.
+    workload: Option<Workload>,
     checks: Vec<Check>,
     /// The chaos tool's own failure.
     failure: Option<String>,
     until_ns: u64,
-}
-
-/// The workload's state after the faults.
-enum AfterFaults {
-    /// No call is in flight.
-    Drained(Workload),
-    /// Calls in flight were abandoned, and have unknown outcomes.
-    Abandoned,
 }
 
 /// Runs the workload and the faults until the time limit, the operation limit or an interrupt.
@@ -451,7 +430,7 @@ async fn run_fault_phase(
     // If a process did not recover, the verdict is settled and clients may never finish.
     let within = if faults.is_ok() { arguments.finish_within() } else { FINISH_BROKEN_WITHIN };
     let workload = finish(work, within, &give_up, interrupt).await;
-    let is_drained = matches!(workload, AfterFaults::Drained(_));
+    let is_drained = workload.is_some();
     // No call is in flight, so anything missing afterwards was acknowledged but not durable.
     let faults = match faults {
         Ok(()) if arguments.power_cut() && is_drained => injector.cut_power(interrupt).await,
@@ -482,15 +461,15 @@ async fn finish(
     within: Duration,
     give_up: &CancellationToken,
     interrupt: &CancellationToken,
-) -> AfterFaults {
+) -> Option<Workload> {
     let finishing = tokio::time::timeout(within, &mut work);
     match interrupt.run_until_cancelled(finishing).await {
-        Some(Ok(finished)) => finished.map_or(AfterFaults::Abandoned, AfterFaults::Drained),
+        Some(Ok(finished)) => finished.ok(),
         Some(Err(_)) | None => {
             give_up.cancel();
             // The task neither panics nor is aborted.
             work.await.ok();
-            AfterFaults::Abandoned
+            None
         }
     }
 }

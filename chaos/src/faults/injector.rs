@@ -162,6 +162,7 @@ impl Injector {
             active.spawn(async move {
                 match (gray, names.as_slice()) {
                     (Some(gray), [name]) => injector.degrade(&step, gray, name, &stop).await,
+                    _ if step.fault == Fault::Roll => injector.roll(&step, &names, &stop).await,
                     _ => injector.inflict(&step, &names, &stop).await,
                 }
             });
@@ -234,27 +235,20 @@ impl Injector {
         }
     }
 
-    /// Injects a fault, holds it, reverts it and waits for recovery. `stop` cuts the waits short.
-    async fn inflict(
-        &self,
-        step: &Step,
-        names: &[String],
-        stop: &CancellationToken,
-    ) -> Result<(), InjectError> {
-        if step.fault == Fault::Roll {
-            for name in names {
-                if !stop.is_cancelled() {
-                    let immediate = Step { lasts: Duration::ZERO, ..*step };
-                    self.inflict_on(&immediate, std::slice::from_ref(name), stop).await?;
-                }
-                self.hit.lock().remove(name);
+    /// Restarts the processes one after the other.
+    async fn roll(&self, step: &Step, names: &[String], stop: &CancellationToken) -> Result<(), InjectError> {
+        for name in names {
+            if !stop.is_cancelled() {
+                let immediate = Step { lasts: Duration::ZERO, ..*step };
+                self.inflict(&immediate, std::slice::from_ref(name), stop).await?;
             }
-            return Ok(());
+            self.hit.lock().remove(name);
         }
-        self.inflict_on(step, names, stop).await
+        Ok(())
     }
 
-    async fn inflict_on(
+    /// Injects a fault, holds it, reverts it and waits for recovery. `stop` cuts the waits short.
+    async fn inflict(
         &self,
         step: &Step,
         names: &[String],
@@ -275,10 +269,7 @@ impl Injector {
         let begun = join_all(names.iter().map(|name| self.begin(fault, name))).await;
         let mut all: Result<(), InjectError> = begun.into_iter().collect();
         if all.is_ok() {
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = sleep(step.lasts) => {}
-            }
+            stop.run_until_cancelled(sleep(step.lasts)).await;
         }
         // Revert even after an error, because an existing cluster outlives the run.
         if let Some(network) = &self.network {
@@ -427,7 +418,7 @@ impl Injector {
             lasts: Duration::ZERO,
             patient: false,
         };
-        self.inflict_on(&step, &names, stop).await
+        self.inflict(&step, &names, stop).await
     }
 
     /// Lists victims that did not shut down gracefully, or had already crashed when they were to be killed.

@@ -12,8 +12,8 @@ use super::picture::Picture;
 use super::{Availability, Ending, FaultGap, Report};
 use crate::faults::{Happening, PlanName};
 
-const OVERLAP_NOTE: &str = "A gap between successes counts for every kind of fault that overlaps it, whichever caused it. In \
-    brackets: the longest gap that overlapped this kind alone.";
+const OVERLAP_NOTE: &str = "The longest gap between successes, by fault. A gap counts for every kind of fault that \
+    overlaps it, whichever caused it. In brackets: the longest gap that overlapped this kind alone.";
 
 /// Prints a run's summary.
 pub fn print(report: &Report) {
@@ -95,7 +95,7 @@ fn availability(Report { availability: figures, call_errors, .. }: &Report) -> V
     let gaps = figures.longest_gaps.iter();
     let gaps =
         gaps.map(|gap| vec![gap.of.to_owned(), format!("{:.0}", gap.ms), format!("{:.1} s", gap.at_s)]);
-
+    let kinds: Vec<_> = KINDS.iter().map(|kind| format!("{}, ms (alone)", kind.name)).collect();
     let Availability { ok, refused, failed, unknown, .. } = figures;
     let mut blocks = vec![
         Block::Heading("Availability".into()),
@@ -104,7 +104,7 @@ fn availability(Report { availability: figures, call_errors, .. }: &Report) -> V
         Block::Table(Table::new(&["share of calls", "within 100 ms", "within 1 s", "ever"], shares)),
         Block::Remark("A call refused by a business rule counts as answered, but not as succeeded.".into()),
         Block::Table(Table::new(&["longest time without a success", "ms", "at"], gaps)),
-        Block::Table(gaps_by_fault(figures)),
+        Block::Table(by_fault(figures, &kinds, |gap| KINDS.iter().map(|kind| gap.cell(kind.name)).collect())),
         Block::Remark(OVERLAP_NOTE.into()),
     ];
     for (what, errors) in [("error", &figures.errors), ("call without an answer", call_errors)] {
@@ -112,11 +112,6 @@ fn availability(Report { availability: figures, call_errors, .. }: &Report) -> V
         blocks.extend((!errors.is_empty()).then(|| Block::Table(Table::new(&[what, "times"], rows))));
     }
     blocks
-}
-
-fn gaps_by_fault(figures: &Availability) -> Table {
-    let header: Vec<_> = KINDS.iter().map(|kind| format!("{}, ms (alone)", kind.name)).collect();
-    by_fault(figures, &header, |gap| KINDS.iter().map(|kind| gap.cell(kind.name)).collect())
 }
 
 fn by_fault(figures: &Availability, header: &[String], cells: fn(&FaultGap) -> Vec<String>) -> Table {

@@ -82,7 +82,7 @@ impl Driver {
     /// Executes and records a read.
     pub async fn read(&self, action: Action, key: String, call: impl Attempt) -> Done {
         let start_ns = self.recorder.now_ns();
-        let result = self.give_up.run_until_cancelled(call).await.unwrap_or(Err(abandoned(1, None)));
+        let result = self.give_up.run_until_cancelled(call).await.unwrap_or_else(|| Err(abandoned(1, None)));
         self.count_error(&result);
         self.record(action, key, Retried { result, unknown: false }, start_ns)
     }
@@ -136,7 +136,7 @@ impl Driver {
             self.give_up.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
         };
         numbered.into_iter().for_each(SessionCall::acknowledge);
-        Retried { unknown: unknown && result.is_err(), result }
+        Retried { result, unknown }
     }
 
     /// Counts unanswered calls, including refusals that leave the outcome unknown and `purchase_failed`,
