@@ -32,13 +32,13 @@ pub enum Block {
     Chart(Chart),
 }
 
-/// The blocks for a terminal.
+/// The blocks for a terminal. Tables wrap to fit its width.
 pub fn to_text(blocks: &[Block]) -> String {
     let texts = blocks.iter().filter_map(|block| match block {
         Block::Heading(text) => Some(format!("\n{text}")),
         Block::Remark(text) | Block::Note(text) | Block::Problem(text) => Some(text.clone()),
         Block::Code(lines) => Some(format!("    {}", lines.replace('\n', "\n    "))),
-        Block::Table(table) => Some(table.to_string()),
+        Block::Table(table) => Some(table.text(ContentArrangement::Dynamic).to_string()),
         Block::Terms(_) | Block::Fold(..) | Block::Chart(_) => None,
     });
     texts.collect::<Vec<_>>().join("\n")
@@ -119,14 +119,12 @@ impl Table {
         let rule: String = (0..self.header.len()).map(align).collect();
         format!("{}|{rule}\n{}", line(&self.header), self.rows.iter().map(line).collect::<String>())
     }
-}
 
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn text(&self, arrangement: ContentArrangement) -> comfy_table::Table {
         /// Lines above, below and under the header, in the notation of `comfy_table::presets`.
         const STYLE: &str = "  ── ══      ──    ";
         let mut table = comfy_table::Table::new();
-        table.load_preset(STYLE).set_content_arrangement(ContentArrangement::Dynamic);
+        table.load_preset(STYLE).set_content_arrangement(arrangement);
         table.set_header(&self.header).add_rows(&self.rows);
         for (index, column) in table.column_iter_mut().enumerate() {
             // A narrow terminal may wrap a cell, but never within a word or a number.
@@ -138,7 +136,14 @@ impl fmt::Display for Table {
                 column.set_cell_alignment(CellAlignment::Right);
             }
         }
-        table.fmt(f)
+        table
+    }
+}
+
+/// One line for each row, whatever the terminal's width.
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text(ContentArrangement::Disabled).fmt(f)
     }
 }
 
@@ -177,6 +182,16 @@ mod tests {
         blocks.extend([Block::Fold(evil(), evil()), Block::Table(Table::new(&[evil()], [vec![evil()]]))]);
         let page = to_html(&evil(), &Verdict { tone: Tone::Bad, headline: evil(), detail: evil() }, &blocks);
         assert!(page.contains("&lt;script&gt;") && !page.contains("<script>"), "{page}");
+    }
+
+    #[test]
+    fn a_narrow_terminal_wraps_only_on_request_and_between_words() {
+        let table = Table::new(&["name", "calls"], [vec!["customer nodes".into(), "1234567".into()]]);
+        let narrow = |arrangement| table.text(arrangement).set_width(10).to_string();
+        assert_eq!(narrow(ContentArrangement::Disabled), table.to_string());
+        let wrapped = narrow(ContentArrangement::Dynamic);
+        assert!(wrapped.contains("customer") && wrapped.contains("1234567"), "{wrapped}");
+        assert!(!wrapped.contains("customer nodes"), "{wrapped}");
     }
 
     #[test]
