@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use crate::common::{
     small_cluster, small_cluster_of, small_cluster_with, status_of, text, until, until_frozen,
     until_replicas_agree, write,
 };
+use crate::tool::Tool;
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, ClientOptions};
 use agora_cluster::{Cluster, Condition, Life, StartOptions};
@@ -397,4 +399,15 @@ async fn the_consoles_audit_works_in_a_program_that_is_not_the_clusters_executab
     let error = agora_console::Launcher::audit(&cluster).await.unwrap_err().to_string();
     assert!(error.starts_with("can't read the cluster file"), "{error}");
     cluster.stop().await;
+}
+
+#[test]
+fn the_consoles_audit_stops_when_its_launcher_is_gone() {
+    let directory = tempfile::tempdir().unwrap();
+    let never_started = write(&small_cluster(&directory.path().join("data")), directory.path());
+    let mut audit = std::process::Command::new(PROGRAM);
+    audit.arg0(agora_launcher::internal::AUDIT_PROGRAM).env(agora_process::LIFELINE_VARIABLE, "1");
+    audit.args(["audit", "--timeout", "1m", "--config"]).arg(never_started);
+    // A tool's standard input is at its end, as an orphan's is.
+    assert_eq!(Tool::start(audit).wait_for_clean_exit(), Some(130));
 }

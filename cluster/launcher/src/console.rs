@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use agora_console::{Finding, Launcher, Life, Signal};
+use agora_process::LIFELINE_VARIABLE;
 use anyhow::{Context, bail};
 use async_trait::async_trait;
 use serde::Deserialize;
@@ -69,8 +70,12 @@ impl Launcher for Cluster {
     async fn audit(&self) -> anyhow::Result<Finding> {
         let mut command = Command::new(&self.inner.program);
         command.arg0(AUDIT_PROGRAM).args(["audit", "--json", "--timeout", "10s", "--config"]);
-        command.arg(self.config().data.join("cluster.toml")).stdin(Stdio::null());
-        let output = command.output().await.context("can't start the audit")?;
+        command.arg(self.config().data.join("cluster.toml")).env(LIFELINE_VARIABLE, "1");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().context("can't start the audit")?;
+        // Waiting would close it. Unlike a kill, its closing lets the audit delete its temporary files.
+        let _lifeline = child.stdin.take();
+        let output = child.wait_with_output().await.context("can't read the audit's report")?;
         // A mismatch and a failure have the same exit code, so only the report tells them apart.
         let Ok(Audit { balanced, purchases, units_sold, mismatches }) =
             serde_json::from_slice(&output.stdout)

@@ -23,13 +23,14 @@ mod up;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use agora_admin::out;
+use agora_admin::{INTERRUPTED, out};
 use agora_launcher::Request;
 use agora_net::HostPort;
 use agora_process::Role;
 use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 use target::DataArgs;
@@ -238,15 +239,18 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     run_on(runtime, execute(cli.command))
 }
 
-/// Runs `audit` for a launcher's console. It parses no other command, so that a program that only starts clusters does
-/// not link them.
+/// Runs `audit` for a launcher's console, and stops if the launcher exits. It parses no other command, so that a program
+/// that only starts clusters does not link them.
 pub(crate) fn audit_main(args: Vec<OsString>) -> ExitCode {
     #[derive(Parser)]
     enum Only {
         Audit(books::AuditArgs),
     }
     let Only::Audit(args) = Only::parse_from(args);
-    run_on(Runtime::new(), books::audit(args))
+    let orphaned = CancellationToken::new();
+    agora_process::watch_lifeline(orphaned.clone());
+    let audit = orphaned.run_until_cancelled(books::audit(args));
+    run_on(Runtime::new(), async { audit.await.unwrap_or(Ok(ExitCode::from(INTERRUPTED))) })
 }
 
 fn run_on(
