@@ -40,7 +40,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
-const NO_ANSWER: &str = "no answer within";
 /// Before this cluster version, the customer group's members are those of the cluster file.
 pub(crate) const RESIZABLE_SINCE: u32 = 7;
 
@@ -81,14 +80,8 @@ impl Access {
     /// Loads the admin certificate, if TLS is on.
     #[doc(hidden)]
     pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
-        config
-            .credentials(Tls::ADMIN)
-            .map(Access)
-            .map_err(|error| ClusterFileError::Invalid(error.to_string()))
-    }
-
-    fn credentials(&self) -> Option<&Credentials> {
-        self.0.as_ref()
+        let credentials = config.credentials(Tls::ADMIN);
+        credentials.map(Access).map_err(|error| ClusterFileError::Invalid(error.to_string()))
     }
 
     /// A dialer for servers of this role.
@@ -129,18 +122,14 @@ impl Prober {
     /// A prober with this cluster's admin credentials.
     #[doc(hidden)]
     pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
-        let lists_lone_ledger = config.endpoints(Role::Financial).len() == 1;
-        Ok(Prober { lists_lone_ledger, ..Prober::new(Access::for_cluster(config)?) })
-    }
-
-    fn new(access: Access) -> Self {
-        Prober {
+        let access = Access::for_cluster(config)?;
+        Ok(Prober {
             frontends: access.http(Role::Buyer),
             financial: access.http(Role::Financial),
             access,
             nodes: Mutex::default(),
-            lists_lone_ledger: false,
-        }
+            lists_lone_ledger: config.endpoints(Role::Financial).len() == 1,
+        })
     }
 
     /// Whether the process can serve; if not, why.
@@ -162,20 +151,19 @@ impl Prober {
         if !role.is_group() {
             return self.http_ready(role, address, "readyz").await.map(|()| None);
         }
-        match self.node_status_by(role, address, request).await {
-            Err(why) if role == Role::Financial && self.is_unreplicated_ledger(address, &why).await => {
+        match self.call_status(role, address, request).await? {
+            Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => {
                 self.http_ready(role, address, "healthz").await.map(|()| None)
             }
-            status => status.map(Some),
+            reply => reply.map(Some).map_err(|status| describe(&status)),
         }
     }
 
-    /// A financial service that is not a group speaks no gRPC. `why` is the failure of such a call.
-    async fn is_unreplicated_ledger(&self, address: &HostPort, why: &str) -> bool {
-        let has_answered = why != NOT_LISTENING && !why.starts_with(NO_ANSWER);
-        // A member of a group has this route.
-        let members = self.get(Role::Financial, address, "members");
-        has_answered && members.await.is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
+    /// A financial service that is not a group speaks no gRPC, and lacks this route.
+    async fn is_unreplicated_ledger(&self, address: &HostPort) -> bool {
+        self.get(Role::Financial, address, "members")
+            .await
+            .is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
     }
 
     /// Fills `status` in from a probe. Returns the moved customer nodes that the process knows of.
@@ -224,18 +212,17 @@ impl Prober {
 
     /// Fetches a database node's status.
     pub async fn node_status(&self, role: Role, address: &HostPort) -> Result<StatusReply, String> {
-        self.node_status_by(role, address, StatusRequest::default()).await
+        self.call_status(role, address, StatusRequest::default()).await?.map_err(|status| describe(&status))
     }
 
-    async fn node_status_by(
+    async fn call_status(
         &self,
         role: Role,
         address: &HostPort,
         request: StatusRequest,
-    ) -> Result<StatusReply, String> {
-        let mut client = self.node(role, address)?;
+    ) -> Result<tonic::Result<StatusReply>, String> {
         let timeout = if request.checksum { CHECKSUM_TIMEOUT } else { PROBE_TIMEOUT };
-        call(timeout, client.status(request)).await?.map_err(|status| describe(&status))
+        call(timeout, self.node(role, address)?.status(request)).await
     }
 
     /// The members that any of a group's nodes in the file knows of, with repeats.
@@ -282,18 +269,15 @@ impl Prober {
     /// Whether a process gave no status because either side refuses the other's certificate. It calls again,
     /// since a status carries its error only as text.
     pub(crate) async fn fails_tls(&self, process: &ProcessStatus) -> bool {
-        if self.access.credentials().is_none() || process.ready || process.applied.is_some() {
+        if self.access.0.is_none() || process.ready || process.applied.is_some() {
             return false;
         }
         let (role, address) = (process.role, &process.address);
         if !role.is_group() {
-            return self
-                .get(role, address, "healthz")
-                .await
-                .is_err_and(|error| agora_net::is_tls_refusal(&error));
+            let answer = self.get(role, address, "healthz").await;
+            return answer.is_err_and(|error| agora_net::is_tls_refusal(&error));
         }
-        let Ok(mut client) = self.node(role, address) else { return false };
-        match call(PROBE_TIMEOUT, client.status(StatusRequest::default())).await {
+        match self.call_status(role, address, StatusRequest::default()).await {
             Ok(Err(status)) => status.code() == Code::PermissionDenied || agora_net::is_tls_refusal(&status),
             _ => false,
         }
@@ -301,7 +285,7 @@ impl Prober {
 
     /// The certificate that a process presents to a new connection, if TLS is on.
     pub(crate) async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
-        let inspecting = self.access.credentials()?.inspect(process.role.into(), process.address.clone());
+        let inspecting = self.access.0.as_ref()?.inspect(process.role.into(), process.address.clone());
         let timeout = if process.ready { CHECK_TIMEOUT } else { PROBE_TIMEOUT };
         Some(match tokio::time::timeout(timeout, inspecting).await {
             Ok(inspected) => inspected.map_err(|error| error.to_string()),
@@ -362,8 +346,7 @@ impl Prober {
 
     /// Checks that `GET /path` succeeds.
     pub async fn http_ready(&self, role: Role, address: &HostPort, path: &str) -> Result<(), String> {
-        let answer = self.get(role, address, path).await;
-        match answer {
+        match self.get(role, address, path).await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("/{path} returned {}", answer.status())),
             Err(error) if error.is_timeout() => Err(no_answer(PROBE_TIMEOUT)),
@@ -433,7 +416,7 @@ fn io_cause(error: &dyn Error) -> Option<String> {
 }
 
 fn no_answer(timeout: Duration) -> String {
-    format!("{NO_ANSWER} {}", humantime::format_duration(timeout))
+    format!("no answer within {}", humantime::format_duration(timeout))
 }
 
 #[cfg(test)]
@@ -445,9 +428,10 @@ mod tests {
         // Bound but not listening: the port is ours, and refuses connections.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let (prober, address) = (Prober::new(Access::default()), socket.local_addr().unwrap());
+        let prober = Prober::for_cluster(&ClusterConfig::default()).unwrap();
+        let address = HostPort::from(([127, 0, 0, 1], socket.local_addr().unwrap().port()));
         for role in [Role::Customer, Role::Product, Role::Financial, Role::Buyer] {
-            assert_eq!(prober.ready(role, &address.into()).await.unwrap_err(), NOT_LISTENING);
+            assert_eq!(prober.ready(role, &address).await.unwrap_err(), NOT_LISTENING);
         }
     }
 }
