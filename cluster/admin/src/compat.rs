@@ -347,94 +347,70 @@ pub fn without_node(file: &ClusterFile, role: Role, name: &str, member_id: usize
     cluster_file::without_node(&file.into(), role, name, member_id).into()
 }
 
-/// The standard port layout, and checks for whether an address is local and free.
-pub mod addresses {
-    use super::*;
-    pub use crate::ports::{
-        HIGHEST_BASE, Ports, STANDARD_BASE, check_free, check_free_within, is_local, try_bind,
-    };
-
-    /// The cluster file of the standard cluster on this machine. Fails if the base port is too high.
-    pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
-        ports::standard(base, data).map(Into::into)
-    }
-
-    /// Like [`standard`], on free ports. Also returns their reservation, which has room for a ledger of three.
-    pub fn standard_on_free_ports(data: PathBuf) -> Result<(ClusterFile, FreePorts), ClusterError> {
-        ports::standard_on_free_ports(data).map(|(config, ports)| (config.into(), ports))
-    }
-
-    /// Gives the standard cluster's financial service this many members, on consecutive ports.
-    pub fn set_ledger_members(file: &mut ClusterFile, count: u16) {
-        let mut config = (&*file).into();
-        ports::set_ledger_members(&mut config, count);
-        file.set_endpoints(Role::Financial, config.financial.members.iter().map(Into::into).collect());
-    }
-
-    /// Whether a process belongs on this machine: by its address, or behind NAT by the one that it binds.
-    pub fn belongs_here(file: &ClusterFile, name: &str, address: &HostPort) -> bool {
-        ports::belongs_here(&file.into(), name, address)
-    }
-
-    /// The wildcard address to bind for a host name.
-    pub fn wildcard(address: &HostPort) -> Option<SocketAddr> {
-        ports::wildcard(address)?.socket_addr()
-    }
-
-    /// Waits for DNS, which may be late at boot. The wait is bounded.
-    pub async fn wait_for_names(file: &ClusterFile) {
-        ports::wait_for_names(&file.into()).await;
-    }
-
-    /// The sockets that a process binds.
-    pub fn listeners<'a>(
-        file: &ClusterFile,
-        name: &'a str,
-        address: &HostPort,
-    ) -> std::vec::IntoIter<(&'a str, HostPort)> {
-        ports::listeners(&file.into(), name, address)
-    }
+/// The cluster file of the standard cluster on this machine. Fails if the base port is too high.
+pub fn standard(base: u16, data: PathBuf) -> Result<ClusterFile, ClusterError> {
+    ports::standard(base, data).map(Into::into)
 }
 
-/// A cluster's certificates: which ones it needs, and their renewal and revocation by a private CA.
-pub mod certificates {
-    use super::*;
-    pub use crate::tls::{Authority, CA_DAYS, DEFAULT_DAYS, renew_all};
-
-    /// Issues a cluster's certificates. Existing ones are renewed with their hosts.
-    pub fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
-        tls::issue_all(&file.into(), directory)
-    }
-
-    /// Makes sure that a new or moved node has a certificate for its address and its previous one, if TLS is on.
-    pub fn provide(
-        file: &ClusterFile,
-        name: &str,
-        previous: Option<&HostPort>,
-    ) -> Result<(), ClusterFileError> {
-        tls::provide(&file.into(), name, previous)
-    }
-
-    /// Validates the certificate files of a process, or of the admin, as startup would.
-    pub fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
-        tls::on_disk(&file.into(), name)
-    }
+/// Like [`standard`], on free ports. Also returns their reservation, which has room for a ledger of three.
+pub fn standard_on_free_ports(data: PathBuf) -> Result<(ClusterFile, FreePorts), ClusterError> {
+    ports::standard_on_free_ports(data).map(|(config, ports)| (config.into(), ports))
 }
 
-/// Asks a group about its members and proposes changes, with or without a launcher.
-pub mod membership {
-    use super::*;
-    pub use crate::group::{PROPOSAL_TIMEOUT, VOTERS_MIN, addition, check_changeable, propose, removal};
+/// Gives the standard cluster's financial service this many members, on consecutive ports.
+pub fn set_ledger_members(file: &mut ClusterFile, count: u16) {
+    let mut config = (&*file).into();
+    ports::set_ledger_members(&mut config, count);
+    file.set_endpoints(Role::Financial, config.financial.members.iter().map(Into::into).collect());
+}
 
-    /// The group and the member id of a node that the file lists or, failing that, that its group knows.
-    pub async fn find_member(prober: &Prober, file: &ClusterFile, name: &str) -> Option<(Role, usize)> {
-        group::find_member(prober, &file.into(), name).await
-    }
+/// Whether a process belongs on this machine: by its address, or behind NAT by the one that it binds.
+pub fn belongs_here(file: &ClusterFile, name: &str, address: &HostPort) -> bool {
+    ports::belongs_here(&file.into(), name, address)
+}
 
-    /// The members that any of a group's nodes in the file knows of, with repeats.
-    pub async fn known_members(prober: &Prober, file: &ClusterFile, role: Role) -> Vec<RaftMember> {
-        prober.known_members(&file.into(), role).await
-    }
+/// The wildcard address to bind for a host name.
+pub fn wildcard(address: &HostPort) -> Option<SocketAddr> {
+    ports::wildcard(address)?.socket_addr()
+}
+
+/// Waits for DNS, which may be late at boot. The wait is bounded.
+pub async fn wait_for_names(file: &ClusterFile) {
+    ports::wait_for_names(&file.into()).await;
+}
+
+/// The sockets that a process binds.
+pub fn listeners<'a>(
+    file: &ClusterFile,
+    name: &'a str,
+    address: &HostPort,
+) -> std::vec::IntoIter<(&'a str, HostPort)> {
+    ports::listeners(&file.into(), name, address)
+}
+
+/// Issues a cluster's certificates. Existing ones are renewed with their hosts.
+pub fn issue_all(file: &ClusterFile, directory: &Path) -> anyhow::Result<Tls> {
+    tls::issue_all(&file.into(), directory)
+}
+
+/// Makes sure that a new or moved node has a certificate for its address and its previous one, if TLS is on.
+pub fn provide(file: &ClusterFile, name: &str, previous: Option<&HostPort>) -> Result<(), ClusterFileError> {
+    tls::provide(&file.into(), name, previous)
+}
+
+/// Validates the certificate files of a process, or of the admin, as startup would.
+pub fn on_disk(file: &ClusterFile, name: &str) -> Vec<Validity> {
+    tls::on_disk(&file.into(), name)
+}
+
+/// The group and the member id of a node that the file lists or, failing that, that its group knows.
+pub async fn find_member(prober: &Prober, file: &ClusterFile, name: &str) -> Option<(Role, usize)> {
+    group::find_member(prober, &file.into(), name).await
+}
+
+/// The members that any of a group's nodes in the file knows of, with repeats.
+pub async fn known_members(prober: &Prober, file: &ClusterFile, role: Role) -> Vec<RaftMember> {
+    prober.known_members(&file.into(), role).await
 }
 
 #[cfg(test)]

@@ -367,9 +367,9 @@ pub enum ClusterError {
 }
 
 /// An address as a [`ClusterError`] or another message to the operator holds it, which is only ever [`shown`].
-#[allow(clippy::disallowed_methods, reason = "the messages' fields are `SocketAddr`s")]
-pub fn reported(address: &HostPort) -> Result<SocketAddr, AddressError> {
-    address.intern()
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "their fields are `SocketAddr`s")]
+pub fn reported(address: &HostPort) -> SocketAddr {
+    agora_net::Address::of(address).0
 }
 
 /// The inverse of [`reported`].

@@ -95,12 +95,12 @@ impl Group<'_> {
     /// Checks that peers could reach a node at `to`, and that no process has that address.
     pub fn check_destination(&self, name: &str, to: &HostPort) -> Result<(), ClusterError> {
         if !to.is_dialable() {
-            return Err(ClusterError::NoAddress { address: reported(to)? });
+            return Err(ClusterError::NoAddress { address: reported(to) });
         }
         let Some((role, other, _)) = self.config.processes().find(|(.., at)| *at == to) else {
             return Ok(());
         };
-        let (name, other, address) = (name.to_owned(), other.to_owned(), reported(to)?);
+        let (name, other, address) = (name.to_owned(), other.to_owned(), reported(to));
         Err(if other == name {
             ClusterError::AlreadyThere { name, address }
         } else if role == self.role && role != Role::Customer {

@@ -26,7 +26,10 @@ mod verify;
 
 pub use alias::Alias;
 pub use checkup::{Checkup, group_remarks};
-pub use compat::*;
+pub use compat::{
+    ClusterStatus, NewNode, ProcessStatus, compare, discover, lost_quorum, new_node, waits_for_database,
+    with_recorded_changes, without_node, write_file,
+};
 pub use data_directory::set_aside;
 pub use error::{ClusterError, Taken};
 pub use health::{Health, Level, tier_name};
@@ -36,6 +39,29 @@ pub use prober::{Access, Checksums, Prober};
 pub use status::Condition;
 pub use terminal::{INTERRUPTED, interrupted, listen, time};
 pub use verify::Verdict;
+
+/// The standard port layout, and checks for whether an address is local and free.
+pub mod addresses {
+    pub use crate::compat::{
+        belongs_here, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
+        wildcard,
+    };
+    pub use crate::ports::{
+        HIGHEST_BASE, Ports, STANDARD_BASE, check_free, check_free_within, is_local, try_bind,
+    };
+}
+
+/// A cluster's certificates: which ones it needs, and their renewal and revocation by a private CA.
+pub mod certificates {
+    pub use crate::compat::{issue_all, on_disk, provide};
+    pub use crate::tls::{Authority, CA_DAYS, DEFAULT_DAYS, renew_all};
+}
+
+/// Asks a group about its members and proposes changes, with or without a launcher.
+pub mod membership {
+    pub use crate::compat::{find_member, known_members};
+    pub use crate::group::{PROPOSAL_TIMEOUT, VOTERS_MIN, addition, check_changeable, propose, removal};
+}
 
 /// Terminal output. Unlike `println!`, it ignores write errors, such as a closed pipe after `| head -1`.
 pub mod out {

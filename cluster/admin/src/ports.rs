@@ -164,7 +164,7 @@ pub async fn check_free_within<'a>(
     for (name, address) in processes {
         while let Err(error) = try_bind(&address) {
             if Instant::now() >= until {
-                taken.push(Taken { name: name.to_owned(), address: reported(&address)?, error });
+                taken.push(Taken { name: name.to_owned(), address: reported(&address), error });
                 break;
             }
             sleep(RETRY_INTERVAL).await;

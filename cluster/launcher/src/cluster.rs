@@ -326,7 +326,7 @@ impl Cluster {
         if process.spec.place == Place::Here {
             return Ok(Arc::clone(process));
         }
-        Err(ClusterError::Elsewhere { name: name.into(), address: reported(&process.spec.address)? })
+        Err(ClusterError::Elsewhere { name: name.into(), address: reported(&process.spec.address) })
     }
 
     pub(crate) async fn find(&self, name: &str) -> Result<Arc<Process>, ClusterError> {

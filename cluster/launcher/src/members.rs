@@ -242,11 +242,10 @@ fn next_address(config: &ClusterConfig, role: Role) -> Result<HostPort, ClusterE
         local.max_by_key(HostPort::port).or_else(beside_another_process).ok_or(ClusterError::NothingLocal)?;
     let taken = |address: &HostPort| config.processes().any(|(_, _, other)| other == address);
     let candidates = (1..=PORTS_TRIED).filter_map(|more| last.port().checked_add(more));
-    match candidates.map(|port| last.with_port(port)).find(|at| !taken(at) && addresses::try_bind(at).is_ok())
-    {
-        Some(free) => Ok(free),
-        None => Err(ClusterError::NoPortAbove { address: reported(&last)?, tried: PORTS_TRIED }),
-    }
+    candidates
+        .map(|port| last.with_port(port))
+        .find(|address| !taken(address) && addresses::try_bind(address).is_ok())
+        .ok_or_else(|| ClusterError::NoPortAbove { address: reported(&last), tried: PORTS_TRIED })
 }
 
 #[cfg(test)]

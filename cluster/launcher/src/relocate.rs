@@ -122,7 +122,7 @@ impl Cluster {
         self.check_quorum_without(&name, Role::Customer).await?;
         let config = self.config();
         let moves = self.reported_move_count(&name).max(config.moves_of(&name)).saturating_add(1);
-        let address = reported(to)?;
+        let address = reported(to);
         let updated = config.with_moved_node(&name, to, moves);
         updated.validate()?;
         let Some(old) = self.process(&name) else { return Err(ClusterError::NotADatabase { name }) };
@@ -156,7 +156,7 @@ impl Cluster {
         to: &HostPort,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
-        let address = reported(to)?;
+        let address = reported(to);
         if !addresses::is_local(to) {
             return Err(ClusterError::NotOnThisMachine { address });
         }
@@ -182,7 +182,7 @@ impl Cluster {
         for _ in 0..PROBES_UNTIL_DOWN {
             match self.inner.prober.node_status(old.spec.role, &address).await {
                 Ok(status) if status.node == *name => {
-                    return Err(ClusterError::StillRuns { name: name.clone(), address: reported(&address)? });
+                    return Err(ClusterError::StillRuns { name: name.clone(), address: reported(&address) });
                 }
                 Ok(_) => return Ok(()),
                 Err(_) => {}

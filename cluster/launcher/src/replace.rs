@@ -34,7 +34,7 @@ impl Cluster {
         }
         self.check_quorum_without(&name, role).await?;
         if let Some(address) = self.moved_to(&name) {
-            return Err(ClusterError::Elsewhere { name, address: reported(&address)? });
+            return Err(ClusterError::Elsewhere { name, address: reported(&address) });
         }
         let start_guard = self.inner.setting_aside.lock().await;
         let needed = self.config().bind_address(&name, &process.spec.address);

@@ -5,10 +5,10 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
+use agora_db_client::internal::Ledger;
 use agora_db_client::{Commands, Database, Schema};
 use agora_process::ClusterFile;
 use agora_proto::common::Refusal;
-use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Command, Query, Response};
 use anyhow::Result;
 use tokio::runtime::Handle;
@@ -59,14 +59,14 @@ impl Archive {
 pub enum LedgerSchema {}
 
 impl Schema for LedgerSchema {
-    const DATABASE: &'static str = "financial";
-    const COMMANDS: Commands = Commands::ToTheLeader;
+    const DATABASE: &'static str = Ledger::DATABASE;
+    const COMMANDS: Commands = Ledger::COMMANDS;
     type Command = Command;
     type Query = Query;
     type Response = Response;
 
     fn refusal(response: &Response) -> Option<&Refusal> {
-        if let Some(Body::Refusal(refusal)) = &response.body { Some(refusal) } else { None }
+        Ledger::refusal(response)
     }
 }
 
@@ -79,5 +79,18 @@ impl Books {
         runtime: &Handle,
     ) -> Result<Rebuilt> {
         self.rebuild(&ledger.cast(), witness, runtime)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_proto::ledger::response::Body;
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_call_is_still_a_refusal() {
+        let response = agora_proto::message!(Response { body: Some(Body::UnknownCall(Refusal::default())) });
+        assert!(LedgerSchema::refusal(&response).is_some());
     }
 }
