@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_can_fill_only_while_a_majority_runs() {
+    fn a_role_can_be_filled_only_while_a_majority_runs() {
         let mut status =
             status((1..=3).map(|n| node(&format!("product-{n}"), Role::Product, 3, None)).collect());
         status.processes[0].set_condition(Condition::Dead);

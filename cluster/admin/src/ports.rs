@@ -194,17 +194,13 @@ impl Endpoints {
     pub fn for_cluster(config: &ClusterConfig) -> Self {
         let urls = |endpoints: &[Endpoint]| endpoints.iter().map(|e| config.url(&e.address)).collect();
         let addresses = |endpoints: &[Endpoint]| endpoints.iter().map(|e| e.address.to_string()).collect();
+        let financial = config.financial.members.first().map(|first| config.url(&first.address));
         Endpoints {
             buyer: urls(&config.buyer),
             seller: urls(&config.seller),
             customer_db: addresses(&config.customer),
             product_db: addresses(&config.product),
-            financial: config
-                .financial
-                .members
-                .first()
-                .map(|first| config.url(&first.address))
-                .unwrap_or_default(),
+            financial: financial.unwrap_or_default(),
         }
     }
 }

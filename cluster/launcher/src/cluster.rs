@@ -313,18 +313,13 @@ impl Cluster {
     }
 
     pub(crate) fn named(&self, name: &str) -> Result<Arc<Process>, ClusterError> {
-        let processes = self.processes();
-        let found = processes.iter().find(|process| process.spec.name == name);
-        let process = found.ok_or_else(|| {
-            let local = processes.iter().map(|process| process.spec.name.as_str());
-            let aliases = Alias::ALL.iter().map(|alias| alias.as_str());
-            ClusterError::NoSuchProcess {
-                name: name.into(),
-                known: local.chain(aliases).collect::<Vec<_>>().join(", "),
-            }
-        })?;
+        let Some(process) = self.process(name) else {
+            let names = self.processes().into_iter().map(|process| process.spec.name.clone());
+            let known: Vec<_> = names.chain(Alias::ALL.map(|alias| alias.as_str().to_owned())).collect();
+            return Err(ClusterError::NoSuchProcess { name: name.into(), known: known.join(", ") });
+        };
         if process.spec.place == Place::Here {
-            return Ok(Arc::clone(process));
+            return Ok(process);
         }
         Err(ClusterError::Elsewhere { name: name.into(), address: reported(&process.spec.address) })
     }

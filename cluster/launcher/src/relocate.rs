@@ -61,9 +61,7 @@ pub enum Moved {
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Moved::Here { name, address } => {
-                write!(f, "{name}: moved to {} and rejoined", shown(*address))
-            }
+            Moved::Here { name, address } => write!(f, "{name}: moved to {} and rejoined", shown(*address)),
             Moved::ToBeStarted { name, address, file } => {
                 let (address, file) = (shown(*address), file.display());
                 write!(
@@ -121,7 +119,8 @@ impl Cluster {
         }
         self.check_quorum_without(&name, Role::Customer).await?;
         let config = self.config();
-        let moves = self.reported_move_count(&name).max(config.moves_of(&name)).saturating_add(1);
+        let reported_count = self.inner.reported_moves.lock().get(&name).map_or(0, |(moves, _)| *moves);
+        let moves = reported_count.max(config.moves_of(&name)).saturating_add(1);
         let address = reported(to);
         let updated = config.with_moved_node(&name, to, moves);
         updated.validate()?;
@@ -178,7 +177,8 @@ impl Cluster {
 
     /// Checks that the node no longer answers at its old address.
     async fn check_gone(&self, old: &Process) -> Result<(), ClusterError> {
-        let (name, address) = (&old.spec.name, self.address_of(old));
+        let name = &old.spec.name;
+        let address = self.moved_to(name).unwrap_or_else(|| old.spec.address.clone());
         for _ in 0..PROBES_UNTIL_DOWN {
             match self.inner.prober.node_status(old.spec.role, &address).await {
                 Ok(status) if status.node == *name => {
@@ -217,26 +217,14 @@ impl Cluster {
         }
     }
 
-    fn reported_move_count(&self, name: &str) -> u32 {
-        self.inner.reported_moves.lock().get(name).map_or(0, |(moves, _)| *moves)
-    }
-
     /// The node's new address, if it has moved since this launcher's file was written.
     pub(crate) fn moved_to(&self, name: &str) -> Option<HostPort> {
         let (moves, address) = self.inner.reported_moves.lock().get(name)?.clone();
         (moves > self.config().moves_of(name)).then_some(address)
     }
 
-    fn address_of(&self, process: &Process) -> HostPort {
-        self.moved_to(&process.spec.name).unwrap_or_else(|| process.spec.address.clone())
-    }
-
     /// Like `resolve_stopped`, but also accepts a remote process, whose machine may be lost.
     pub(crate) async fn known_name(&self, name: &str) -> Result<String, ClusterError> {
-        let config = self.config();
-        match config.processes().find(|(_, other, _)| *other == name) {
-            Some((_, name, _)) => Ok(name.to_owned()),
-            None => self.resolve_stopped(name).await,
-        }
+        if self.process(name).is_some() { Ok(name.to_owned()) } else { self.resolve_stopped(name).await }
     }
 }

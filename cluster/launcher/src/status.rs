@@ -13,27 +13,24 @@ impl Cluster {
     /// Probes all processes.
     #[doc(hidden)]
     pub async fn probe(&self, checksums: Checksums) -> ClusterStatus {
-        let (config, processes) = (self.config(), self.processes());
-        let reported_moves = self.inner.reported_moves.lock().clone();
-        let mut statuses = self.statuses_of(&processes, checksums).await;
-        if *self.inner.reported_moves.lock() != reported_moves {
-            // The probes revealed new addresses.
-            statuses = self.statuses_of(&processes, checksums).await;
-        }
-        ClusterStatus { cluster: config.cluster.clone(), data: config.data.clone(), processes: statuses }
+        let (processes, reported_moves) = (self.processes(), self.inner.reported_moves.lock().clone());
+        let status = self.probe_only(&processes, checksums).await;
+        let found_new_addresses = *self.inner.reported_moves.lock() != reported_moves;
+        if found_new_addresses { self.probe_only(&processes, checksums).await } else { status }
     }
 
     /// Probes only the groups' members, which causes no quorum reads.
     #[doc(hidden)]
     pub async fn probe_groups(&self) -> ClusterStatus {
-        let (config, mut nodes) = (self.config(), self.processes());
+        let mut nodes = self.processes();
         nodes.retain(|process| process.spec.role.is_group());
-        let processes = self.statuses_of(&nodes, Checksums::Skip).await;
-        ClusterStatus { cluster: config.cluster.clone(), data: config.data.clone(), processes }
+        self.probe_only(&nodes, Checksums::Skip).await
     }
 
-    async fn statuses_of(&self, processes: &[Arc<Process>], checksums: Checksums) -> Vec<ProcessStatus> {
-        join_all(processes.iter().map(|process| self.status_of(process, checksums))).await
+    async fn probe_only(&self, processes: &[Arc<Process>], checksums: Checksums) -> ClusterStatus {
+        let processes = join_all(processes.iter().map(|process| self.status_of(process, checksums))).await;
+        let config = self.config();
+        ClusterStatus { cluster: config.cluster.clone(), data: config.data.clone(), processes }
     }
 
     async fn status_of(&self, process: &Process, checksums: Checksums) -> ProcessStatus {
@@ -56,16 +53,12 @@ impl Cluster {
                 status.died = (wanted == Wanted::No).then(|| how.to_string());
             }
             Life::Paused { .. } => status.not_ready_because = Some("paused".into()),
-            _ if status.condition != Condition::Dead => self.fill(&mut status, checksums).await,
-            _ => {}
+            _ if status.condition == Condition::Dead => {}
+            _ => match self.inner.prober.fill(&mut status, checksums).await {
+                Ok(moved) => self.record_moves(&moved),
+                Err(why) => status.not_ready_because = Some(why),
+            },
         }
         status
-    }
-
-    async fn fill(&self, status: &mut ProcessStatus, checksums: Checksums) {
-        match self.inner.prober.fill(status, checksums).await {
-            Ok(moved) => self.record_moves(&moved),
-            Err(why) => status.not_ready_because = Some(why),
-        }
     }
 }

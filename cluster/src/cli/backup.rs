@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{INTERRUPTED, listen, out};
+use agora_backup::internal::{backup as backup_to_file, backup_to_stream};
 use agora_db_client::internal::record_backup;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
@@ -46,13 +47,8 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<ExitCode> {
     };
     let backup = async {
         match &stream {
-            Some(stream) => {
-                agora_backup::internal::backup_to_stream(&cluster, stream, args.source.timeout, &progress)
-                    .await
-            }
-            None => {
-                agora_backup::internal::backup(&cluster, &args.file, args.source.timeout, &progress).await
-            }
+            Some(stream) => backup_to_stream(&cluster, stream, args.source.timeout, &progress).await,
+            None => backup_to_file(&cluster, &args.file, args.source.timeout, &progress).await,
         }
     };
     let outcome = shutdown.stop.run_until_cancelled(backup).await;

@@ -107,14 +107,8 @@ mod tests {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]);
         assign_metrics(&mut file, 7301);
-        let file = agora_admin::internal::new_node(
-            &file,
-            Role::Product,
-            &[],
-            None,
-            &"192.0.2.2:7206".parse().unwrap(),
-        )
-        .config;
+        let added: HostPort = "192.0.2.2:7206".parse().unwrap();
+        let file = agora_admin::internal::new_node(&file, Role::Product, &[], None, &added).config;
         let file = file.with_moved_node("customer-1", &([192, 0, 2, 3], 7101).into(), 1);
         let bound = ["product-6", "customer-1"].map(|name| file.metrics[name].to_string());
         assert_eq!(bound, ["192.0.2.2:7320", "192.0.2.3:7301"]);

@@ -33,6 +33,7 @@ use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
+use request::send;
 use target::DataArgs;
 
 /// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
@@ -283,17 +284,11 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Up(args) => up::up(args).await,
         Command::Status(args) => status::status(args).await,
-        Command::Kill(NameArgs { name, data }) => {
-            request::send(&data.launcher().await?, Request::Kill { name }, "killed").await
-        }
-        Command::Pause(NameArgs { name, data }) => {
-            request::send(&data.launcher().await?, Request::Pause { name }, "paused").await
-        }
-        Command::Resume(StoppedArgs { name, data }) => {
-            request::send(&data.launcher().await?, Request::Resume { name }, "resumed").await
-        }
+        Command::Kill(NameArgs { name, data }) => send(&data, Request::Kill { name }, "killed").await,
+        Command::Pause(NameArgs { name, data }) => send(&data, Request::Pause { name }, "paused").await,
+        Command::Resume(StoppedArgs { name, data }) => send(&data, Request::Resume { name }, "resumed").await,
         Command::Restart(StoppedArgs { name, data }) => {
-            request::send(&data.launcher().await?, Request::Restart { name }, "restarted").await
+            send(&data, Request::Restart { name }, "restarted").await
         }
         Command::ReplaceNode(ReplaceNodeArgs { name, address, data }) => {
             if let Some(mut members) = data.without_launcher().await? {
@@ -330,7 +325,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Logs(args) => logs::logs(args).await,
         Command::Cert(args) => cert::cert(args),
         Command::Stop(StopArgs { name: Some(name), data }) => {
-            request::send(&data.launcher().await?, Request::Terminate { name }, "stopped").await
+            send(&data, Request::Terminate { name }, "stopped").await
         }
         Command::Stop(StopArgs { name: None, data }) => {
             let name = agora_launcher::stop(&data.launcher().await?).await?;

@@ -11,11 +11,17 @@ use agora_admin::{Checksums, INTERRUPTED, out};
 use agora_launcher::Request;
 use agora_launcher::internal::{Response, call, fetch_status};
 
+use crate::cli::target::DataArgs;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A reason in which only numbers change is printed at this interval.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
-pub async fn send(data: &Path, request: Request, done: &str) -> anyhow::Result<ExitCode> {
+pub(super) async fn send(cluster: &DataArgs, request: Request, done: &str) -> anyhow::Result<ExitCode> {
+    send_to(&cluster.launcher().await?, request, done).await
+}
+
+async fn send_to(data: &Path, request: Request, done: &str) -> anyhow::Result<ExitCode> {
     match call(data, &request).await? {
         Response::Done(name) => out::line(&format!("{name}: {done}")),
         Response::Told(what) => out::line(&what),
@@ -27,7 +33,7 @@ pub async fn send(data: &Path, request: Request, done: &str) -> anyhow::Result<E
 /// Like [`send`], and prints progress while it waits.
 pub async fn send_with_progress(data: &Path, request: Request, done: &str) -> anyhow::Result<ExitCode> {
     tokio::select! {
-        outcome = send(data, request, done) => outcome,
+        outcome = send_to(data, request, done) => outcome,
         () = print_progress(data) => Ok(ExitCode::FAILURE),
         Ok(()) = tokio::signal::ctrl_c() => {
             // A user who assumed it was cancelled might repeat it with `product-leader`, and remove a second

@@ -24,7 +24,7 @@ const REQUEST_BYTES_MAX: u64 = 4096;
 const CONNECTIONS_MAX: usize = 16;
 /// Time limit for a restarted process to become ready.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(15);
-/// Long quorum for a node with unusable data to exit.
+/// Long enough for a node with unusable data to exit.
 const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
 /// Time limit for an emptied node to catch up and rejoin.
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -85,26 +85,28 @@ async fn answer(stream: UnixStream, cluster: &Cluster, stop: &CancellationToken)
     let (reader, mut writer) = stream.into_split();
     let mut line = String::new();
     BufReader::new(reader.take(REQUEST_BYTES_MAX)).read_line(&mut line).await?;
-    let (response, end) = match serde_json::from_str(&line) {
-        Ok(Request::Stop) => (Response::Done(cluster.config().cluster.clone()), true),
+    let request = serde_json::from_str::<Request>(&line);
+    let is_stop = matches!(request, Ok(Request::Stop));
+    let response = match request {
         // Exits during shutdown must not look like failures.
-        Ok(_) if stop.is_cancelled() => (Response::Stopping, false),
+        Ok(_) if stop.is_cancelled() && !is_stop => Response::Stopping,
         Ok(request) => match execute(cluster, request).await {
-            Response::Error(_) if stop.is_cancelled() => (Response::Stopping, false),
-            response => (response, false),
+            Ok(response) => response,
+            Err(_) if stop.is_cancelled() => Response::Stopping,
+            Err(error) => Response::Error(error.to_string()),
         },
-        Err(error) => (Response::Error(format!("invalid request: {error}")), false),
+        Err(error) => Response::Error(format!("invalid request: {error}")),
     };
     let mut line = serde_json::to_vec(&response).map_err(io::Error::other)?;
     line.push(b'\n');
     writer.write_all(&line).await?;
-    if end {
+    if is_stop {
         stop.cancel();
     }
     Ok(())
 }
 
-async fn execute(cluster: &Cluster, request: Request) -> Response {
+async fn execute(cluster: &Cluster, request: Request) -> Result<Response, ClusterError> {
     let done = match request {
         Request::Status { checksums, at } => {
             let checksums = match (checksums, at) {
@@ -112,33 +114,28 @@ async fn execute(cluster: &Cluster, request: Request) -> Response {
                 (true, None) => Checksums::Compute,
                 (true, Some((customer, product))) => Checksums::At { customer, product },
             };
-            return Response::Status(cluster.probe(checksums).await);
+            return Ok(Response::Status(cluster.probe(checksums).await));
         }
         Request::Kill { name } => cluster.kill(&name).await,
         Request::Terminate { name } => cluster.terminate(&name).await,
         Request::Pause { name } => cluster.pause(&name).await,
         Request::Resume { name } => cluster.resume(&name).await,
         Request::Start { name } => cluster.restart(&name).await,
-        Request::Restart { name } => return restart(cluster, &name).await.unwrap_or_else(refusal),
+        Request::Restart { name } => return restart(cluster, &name).await,
         Request::ReplaceNode { name, address: None } => cluster.replace_node(&name, REPLACE_TIMEOUT).await,
         Request::ReplaceNode { name, address: Some(address) } => {
-            let moved = cluster.relocate(&name, &address, REPLACE_TIMEOUT).await;
-            return moved.map_or_else(refusal, |moved| Response::Told(moved.to_string()));
+            return Ok(Response::Told(cluster.relocate(&name, &address, REPLACE_TIMEOUT).await?.to_string()));
         }
         Request::AddNode { database, name } => cluster.add_node(database, name, ADD_TIMEOUT).await,
         Request::RemoveNode { name } => match cluster.remove_node(&name).await {
             Ok(Removed { name, left_to_do: Some(left) }) => {
-                return Response::Told(format!("{name}: removed; {left}"));
+                return Ok(Response::Told(format!("{name}: removed; {left}")));
             }
             removed => removed.map(|removed| removed.name),
         },
         Request::Stop => Ok(cluster.config().cluster.clone()),
     };
-    done.map_or_else(refusal, Response::Done)
-}
-
-fn refusal(error: ClusterError) -> Response {
-    Response::Error(error.to_string())
+    done.map(Response::Done)
 }
 
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {
