@@ -93,4 +93,12 @@ mod tests {
         let response = agora_proto::message!(Response { body: Some(Body::UnknownCall(Refusal::default())) });
         assert!(LedgerSchema::refusal(&response).is_some());
     }
+
+    #[test]
+    fn a_backup_can_run_on_another_thread() {
+        fn is_send(_: impl Send) {}
+        let file = agora_admin::addresses::standard(20_000, "data".into()).unwrap();
+        is_send(backup(&file, Path::new("never written"), Duration::ZERO, &|_, _| {}));
+        is_send(snapshot(&file, Duration::ZERO));
+    }
 }
