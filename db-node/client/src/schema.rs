@@ -32,15 +32,23 @@ pub trait Schema: Send + Sync + 'static {
     type Response: Message + Default;
     /// The refusal in a response, if it is one.
     fn refusal(response: &Self::Response) -> Option<&Refusal>;
+
+    /// Whether the node did not know the call.
+    #[doc(hidden)]
+    fn is_unknown_call(_response: &Self::Response) -> bool {
+        false
+    }
 }
 
 /// Whether the deduplication table keeps this response, so that all attempts get it. Transient refusals are
-/// not kept: a limit may clear or a session may end between two attempts.
+/// not kept: a limit may clear or a session may end between two attempts. A call that one node does not know may
+/// have reached another that does.
 pub(crate) fn is_deduplicated<S: Schema>(response: &Bytes) -> bool {
     let Ok(response) = S::Response::decode(response.clone()) else { return false };
-    S::refusal(&response).is_none_or(|refusal| {
-        !matches!(refusal.code(), Code::RateLimited | Code::InvalidSession | Code::IdempotencyKeyExpired)
-    })
+    !S::is_unknown_call(&response)
+        && S::refusal(&response).is_none_or(|refusal| {
+            !matches!(refusal.code(), Code::RateLimited | Code::InvalidSession | Code::IdempotencyKeyExpired)
+        })
 }
 
 /// Defines a schema over a module's messages. `$unknown` names the response to an unknown call, if it has one.
@@ -65,6 +73,10 @@ macro_rules! schema {
                     _ => None,
                 }
             }
+
+            $(fn is_unknown_call(response: &Self::Response) -> bool {
+                matches!(response.body, Some($messages::response::Body::$unknown(_)))
+            })?
         }
     };
 }
@@ -81,4 +93,18 @@ schema! {
 schema! {
     /// The financial service's ledger. With TLS, it takes the admin certificate.
     Ledger: "financial", ToTheLeader, ledger, UnknownCall
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_call_says_nothing_about_other_attempts() {
+        let refused = customer::response::Body::Refusal(Refusal::field("name", "is too long"));
+        for is_final in [is_deduplicated::<Customer>, is_deduplicated::<Product>, is_deduplicated::<Ledger>] {
+            assert!(is_final(&customer::Response::from(refused.clone()).encode_to_vec().into()));
+            assert!(!is_final(&agora_proto::internal::unknown_call_response()));
+        }
+    }
 }
