@@ -203,9 +203,25 @@ fn purchase_id(bytes: &[u8]) -> Result<PurchaseId, Malformed> {
 
 #[cfg(test)]
 mod tests {
+    use agora_machine::{StateMachine, Timestamp};
     use agora_proto::v1::product::{GetItems, ListSold};
 
     use super::*;
+
+    /// The messages are `#[non_exhaustive]`, so the compiler does not notice a call without an arm.
+    #[test]
+    fn every_call_is_dispatched() {
+        let db = crate::ProductDb::default();
+        for number in 1..1000 {
+            let mut bytes = Vec::new();
+            prost::encoding::bytes::encode(number, &Vec::new(), &mut bytes);
+            if let Ok(Command { body: Some(body), .. }) = Command::decode(&bytes[..]) {
+                assert_ne!(request(body).err(), Some(no_body("command")), "{number}");
+            }
+            let is_query = Query::decode(&bytes[..]).is_ok_and(|it| it.body.is_some());
+            assert_eq!(db.query(Timestamp(1), &bytes).is_ok(), is_query, "{number}");
+        }
+    }
 
     #[test]
     fn only_a_list_of_sales_reads_history() {
