@@ -2,7 +2,7 @@
 
 use super::operations::Operation;
 use super::soap::{self, Fault};
-use crate::month::Month;
+use crate::card::Month;
 
 const NOW: Month = Month { year: 2031, month: 7 };
 

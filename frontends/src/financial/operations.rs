@@ -7,7 +7,7 @@ use agora_proto::key_hash;
 
 use super::soap::{FINANCIAL_NAMESPACE, Fault, read_parameters};
 use super::xml::Element;
-use crate::month::Month;
+use crate::card::{Month, digits};
 
 /// Longest transaction id or refund id, in characters.
 const ID_CHARS: usize = 128;
@@ -131,10 +131,6 @@ fn text(name: &str, value: &str, max: usize) -> Result<(), Fault> {
 /// shortening the hash does not help once the card is used twice.
 pub(crate) fn last_four(card_number: &str) -> &[u8] {
     &card_number.as_bytes()[card_number.len().saturating_sub(4)..]
-}
-
-fn digits(value: &str, min: usize, max: usize) -> bool {
-    (min..=max).contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]

@@ -26,9 +26,9 @@ use super::decision::Decisions;
 use super::operations::{AuthorizePayment, Operation};
 use super::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
 use super::wsdl::wsdl;
+use crate::card::Month;
 use crate::crash;
 use crate::handler::erase;
-use crate::month::Month;
 
 /// Answers with a JSON array of [`Member`]s, or 503 if this member is not ready.
 pub(crate) const MEMBERS_PATH: &str = "/members";

@@ -12,7 +12,10 @@ use std::time::{Duration, Instant};
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::PURCHASES_CLAIMED;
-use agora_proto::v1::customer::{self, ClaimPurchases, GetUnfinished, Purchase, Refund, RefundStep};
+use agora_proto::v1::customer::{
+    ClaimPurchases, GetUnfinished, Purchase, Refund, RefundStep, command::Body as Command,
+    query::Body as Query, response::Body as Response,
+};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -50,6 +53,21 @@ enum Job {
     CollectGarbage,
 }
 
+/// A queue of unfinished work in the customer database.
+struct Queue {
+    poll: fn(GetUnfinished) -> Query,
+    claim: fn(ClaimPurchases) -> Command,
+    gauge: &'static str,
+}
+
+const PURCHASES: Queue =
+    Queue { poll: Query::GetUnfinished, claim: Command::ClaimPurchases, gauge: "agora_purchases_unfinished" };
+const REFUNDS: Queue = Queue {
+    poll: Query::GetUnfinishedRefunds,
+    claim: Command::ClaimRefunds,
+    gauge: "agora_refunds_unfinished",
+};
+
 /// Runs all jobs until `stop` is cancelled.
 pub async fn run(app: Arc<App>, stop: CancellationToken) {
     let finisher = Finisher { app, payments: Arc::new(Semaphore::new(PURCHASES_CLAIMED as usize)) };
@@ -75,8 +93,8 @@ impl Finisher {
             // Drain a backlog without pausing.
             while !stop.is_cancelled() {
                 let round = match job {
-                    Job::Finish | Job::Void => self.round(job).await,
-                    Job::Return | Job::Repay => self.refund_round(job).await,
+                    Job::Finish | Job::Void => self.round(job, PURCHASES).await,
+                    Job::Return | Job::Repay => self.round(job, REFUNDS).await,
                     Job::CollectGarbage => gc::round(&self.app).await,
                 };
                 match round {
@@ -92,36 +110,40 @@ impl Finisher {
     }
 
     /// Claims and recovers one batch. Returns whether there may be more.
-    async fn round(&self, job: Job) -> Result<bool, Failure> {
-        let voids = matches!(job, Job::Void);
+    async fn round(&self, job: Job, queue: Queue) -> Result<bool, Failure> {
+        // A repayment is queued like a void: both wait only for the financial service.
+        let voids = matches!(job, Job::Void | Job::Repay);
         let deadline = Instant::now() + POLL_TIMEOUT;
         // Recovery must progress under overload too, and no client is waiting.
         let databases = self.app.databases.patient();
         // Read first, so that an idle poll costs no write.
-        let query = customer::query::Body::GetUnfinished(GetUnfinished {});
+        let query = (queue.poll)(GetUnfinished {});
         let unfinished = expected!(customer::Unfinished, databases.query_customer(deadline, query).await?)?;
-        metrics::gauge!("agora_purchases_unfinished").set(unfinished.purchases as f64);
+        metrics::gauge!(queue.gauge).set(unfinished.purchases as f64);
         let due = if voids { unfinished.voids_due } else { unfinished.due };
         if !due {
             return Ok(false);
         }
-        let command = customer::command::Body::ClaimPurchases(new_claim(voids));
-        let claimed = databases.change_customer(deadline, None, command).await?;
-        let claimed = expected!(customer::ClaimedPurchases, claimed)?.purchases;
-        let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
-        let tasks = claimed.into_iter().map(|purchase| {
-            let finisher = self.clone();
-            self.app.purchases.spawn(async move { finisher.recover(purchase, job).await }.boxed())
-        });
-        join_all(tasks).await;
-        Ok(is_full_batch)
+        let claim_id = Bytes::copy_from_slice(Uuid::new_v4().as_bytes());
+        let command = (queue.claim)(ClaimPurchases { claim_id, limit: PURCHASES_CLAIMED, voids });
+        let recoveries: Vec<_> = match databases.change_customer(deadline, None, command).await? {
+            Response::ClaimedPurchases(claimed) => {
+                claimed.purchases.into_iter().map(|it| self.clone().recover(it, job).boxed()).collect()
+            }
+            Response::Refunds(claimed) => {
+                claimed.refunds.into_iter().map(|it| self.clone().recover_refund(it).boxed()).collect()
+            }
+            _ => return Err(Failure::Unexpected("a claimed batch")),
+        };
+        let tasks = Vec::from_iter(recoveries.into_iter().map(|it| self.app.purchases.spawn(it)));
+        Ok(join_all(tasks).await.len() == PURCHASES_CLAIMED as usize)
     }
 
-    async fn recover(&self, purchase: Purchase, job: Job) {
+    async fn recover(self, purchase: Purchase, job: Job) {
         crash::point("claimed", uuid(&purchase.purchase_id)).await;
         let steps = Steps::new(&self.app, &purchase.purchase_id);
         if matches!(job, Job::Void) {
-            return void(&steps).await;
+            return steps.settle(Instant::now() + VOID_TIMEOUT).await;
         }
         let detail =
             "the purchase was interrupted before it was paid; nothing was bought, and nothing stays charged";
@@ -131,7 +153,9 @@ impl Finisher {
                 super::counters::count(Some(&ended));
                 tracing::info!(purchase = steps.id_text(), state = ?ended.state(), "finished a purchase");
                 if !is_settled(&ended) {
-                    self.spawn_payment(async move { void(&steps).await }.boxed());
+                    self.spawn_payment(
+                        async move { steps.settle(Instant::now() + VOID_TIMEOUT).await }.boxed(),
+                    );
                 }
             }
             Err(failure) => {
@@ -140,30 +164,7 @@ impl Finisher {
         }
     }
 
-    /// Claims and recovers one batch of refunds. Returns whether there may be more.
-    async fn refund_round(&self, job: Job) -> Result<bool, Failure> {
-        let repayments = matches!(job, Job::Repay);
-        let (databases, deadline) = (self.app.databases.patient(), Instant::now() + POLL_TIMEOUT);
-        let query = customer::query::Body::GetUnfinishedRefunds(GetUnfinished {});
-        let unfinished = expected!(customer::Unfinished, databases.query_customer(deadline, query).await?)?;
-        metrics::gauge!("agora_refunds_unfinished").set(unfinished.purchases as f64);
-        let due = if repayments { unfinished.voids_due } else { unfinished.due };
-        if !due {
-            return Ok(false);
-        }
-        let command = customer::command::Body::ClaimRefunds(new_claim(repayments));
-        let claimed = databases.change_customer(deadline, None, command).await?;
-        let claimed = expected!(customer::Refunds, claimed)?.refunds;
-        let is_full_batch = claimed.len() == PURCHASES_CLAIMED as usize;
-        let tasks = claimed.into_iter().map(|refund| {
-            let finisher = self.clone();
-            self.app.purchases.spawn(async move { finisher.recover_refund(refund).await }.boxed())
-        });
-        join_all(tasks).await;
-        Ok(is_full_batch)
-    }
-
-    async fn recover_refund(&self, refund: Refund) {
+    async fn recover_refund(self, refund: Refund) {
         let is_returned = refund.pending() != RefundStep::Return;
         let steps = RefundSteps::new(&self.app, refund);
         steps.crash_point("refund-claimed").await;
@@ -184,19 +185,5 @@ impl Finisher {
         if let Ok(permit) = Arc::clone(&self.payments).try_acquire_owned() {
             self.app.purchases.spawn(payment.map(|()| drop(permit)).boxed());
         }
-    }
-}
-
-fn new_claim(voids: bool) -> ClaimPurchases {
-    ClaimPurchases {
-        claim_id: Bytes::copy_from_slice(Uuid::new_v4().as_bytes()),
-        limit: PURCHASES_CLAIMED,
-        voids,
-    }
-}
-
-async fn void(steps: &Steps) {
-    if let Err(error) = steps.settle(Instant::now() + VOID_TIMEOUT).await {
-        tracing::warn!(purchase = steps.id_text(), stuck = %error, "a payment is still to be voided");
     }
 }

@@ -64,14 +64,8 @@ pub async fn run(
     })?;
     if !is_settled(&ended) {
         // Void in the background. If that fails, a finisher retries it.
-        context.purchases.spawn(
-            agora_telemetry::in_current_trace(async move {
-                if let Err(error) = steps.settle(deadline).await {
-                    tracing::warn!(purchase = steps.id_text(), stuck = %error, "a payment is still to be voided");
-                }
-            })
-            .boxed(),
-        );
+        let settle = agora_telemetry::in_current_trace(async move { steps.settle(deadline).await });
+        context.purchases.spawn(settle.boxed());
     }
     Ok(ended)
 }

@@ -159,8 +159,14 @@ impl Steps {
         self.customer(command, deadline, "aborted").await
     }
 
-    /// Voids the payment of an aborted purchase, and records the void.
-    pub async fn settle(&self, deadline: Instant) -> Result<customer::Purchase, SettleError> {
+    /// Voids the payment of an aborted purchase, and records the void. A failure is logged, and left to a finisher.
+    pub async fn settle(&self, deadline: Instant) {
+        if let Err(error) = self.try_to_settle(deadline).await {
+            tracing::warn!(purchase = self.id_text(), stuck = %error, "a payment is still to be voided");
+        }
+    }
+
+    async fn try_to_settle(&self, deadline: Instant) -> Result<customer::Purchase, SettleError> {
         let transaction_id = self.id_text();
         let mut backoff = Backoff::until(deadline);
         loop {
@@ -261,8 +267,6 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
     use futures::FutureExt;

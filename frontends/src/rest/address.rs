@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
-use crate::rest::fields::{self, Fields};
+use crate::rest::fields::{self, Fields, optional_text};
 
 /// Where to deliver. Only the buyer and the purchase's sellers see it.
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -42,12 +42,6 @@ pub struct ShipTo {
 
 fn text<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
     fields::convert(field, "a string", |value| Some(value.as_str()?.replace("\r\n", "\n")))
-}
-
-/// Null counts as empty.
-pub fn optional_text<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
-    fields::nullable(field, "a string", |value| value.as_str().map(str::to_owned))
-        .map(Option::unwrap_or_default)
 }
 
 /// An object for [`read`], or null.

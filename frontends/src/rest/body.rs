@@ -55,12 +55,10 @@ impl<S: Send + Sync> FromRequest<S> for OptionalFields {
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
         let (parts, body) = request.into_parts();
         let bytes = receive(body).await?;
-        NoQuery::of(&parts.uri)?;
         if bytes.is_empty() {
-            return Ok(OptionalFields(Fields::default()));
+            return NoQuery::of(&parts.uri).map(|_| OptionalFields(Fields::default()));
         }
-        check_media_type(&parts.headers)?;
-        parse_object(&bytes).map(OptionalFields)
+        json_object(&parts, &bytes).map(OptionalFields)
     }
 }
 

@@ -4,7 +4,7 @@ use agora_proto::text::is_blank;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::month::Month;
+use crate::card::{Month, digits};
 use crate::payment::Card;
 use crate::problem::Problem;
 use crate::rest::fields::{self, Fields};
@@ -59,10 +59,6 @@ pub fn read(card: &Fields, now: Month) -> Result<CheckedCard, Problem> {
     }
     let expired = (month < now).then(|| wrong("expiry", "this month or a later one"));
     Ok(CheckedCard { card: Card { name, number, expiry, security_code }, expired })
-}
-
-fn digits(text: &str, least: usize, most: usize) -> bool {
-    (least..=most).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ async fn page(context: &Context, query: &RawQuery) -> Result<CategoryPage, Probl
     let after = after.map(|(category, _)| u32::try_from(category).unwrap_or(u32::MAX));
     let query = query::Body::ListCategories(message!(ListCategories { limit, after }));
     let page = match context.databases.query_product(context.deadline, query).await {
-        // No category has a name while a node of an earlier release is left.
+        // No category has a name while a node lacks the call.
         Err(Failure::UnknownCall(_)) => Default::default(),
         page => expected!(product::CategoryPage, page?)?,
     };

@@ -131,6 +131,11 @@ pub fn object<'de, D: Deserializer<'de>>(field: D) -> Result<Fields, D::Error> {
     convert(field, "an object", |value| value.as_object().cloned().map(Fields))
 }
 
+/// Any string. Null counts as empty.
+pub fn optional_text<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
+    nullable(field, "a string", |value| value.as_str().map(str::to_owned)).map(Option::unwrap_or_default)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

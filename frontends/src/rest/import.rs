@@ -1,10 +1,10 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
 use agora_catalog::{self as catalog, Condition, Import, ItemDetails, Listings, LongNames, Offer};
-use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{PAGE_ITEMS_MAX, UNITS_MAX};
 use agora_proto::v1::product::{self, ListItemsOfSeller, query};
+use agora_proto::{Cents, message};
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -176,12 +176,6 @@ fn row(item: product::Item) -> (ItemId, catalog::NewItem) {
 }
 
 fn details(stored: product::Details, category_name: String) -> ItemDetails {
-    let mut details = ItemDetails::default();
-    details.sku = stored.sku;
-    details.title = stored.title;
-    details.description = stored.description;
-    details.tags = stored.tags;
-    details.image_url = stored.image_url;
-    details.category_name = category_name;
-    details
+    let product::Details { sku, title, description, tags, image_url, .. } = stored;
+    message!(ItemDetails { sku, title, description, tags, image_url, category_name })
 }

@@ -18,7 +18,6 @@ use crate::databases::{Failure, Keyed, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::purchase::refund::RefundSteps;
-use crate::rest::address::optional_text;
 use crate::rest::body::{OptionalFields, arrived};
 use crate::rest::fields::{self, Fields};
 use crate::rest::path::LinePath;
@@ -89,7 +88,7 @@ pub struct Shipment {
 }
 
 fn note<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
-    let note = optional_text(field)?;
+    let note = fields::optional_text(field)?;
     if note.is_empty() {
         return Ok(note);
     }

@@ -12,9 +12,9 @@ use utoipa::ToSchema;
 
 use crate::app::Context;
 use crate::auth::token::Token;
+use crate::card::Month;
 use crate::databases::{Failure, expected};
 use crate::idempotency::IdempotencyKey;
-use crate::month::Month;
 use crate::problem::{Problem, ProblemBody};
 use crate::purchase::{self, Order};
 use crate::rest::address::{self, ShipTo};

@@ -193,7 +193,8 @@ pub async fn show(
     let item = async {
         query?;
         let id = path.item()?;
-        item(&context, id).await?.ok_or_else(|| not_on_sale(id))
+        let not_on_sale = || Problem::new(Code::ItemNotFound, format!("no item {id} is on sale"));
+        item(&context, id).await?.ok_or_else(not_on_sale)
     };
     Ok(Json(visitor.read(&context, item).await?.into()))
 }
@@ -201,10 +202,6 @@ pub async fn show(
 /// Returns the item if it is on sale.
 pub async fn item(context: &Context, id: ItemId) -> Result<Option<DescribedItem>, Problem> {
     Ok(lookup::by_ids(&context.databases, context.deadline, vec![id]).await?.pop())
-}
-
-pub fn not_on_sale(id: ItemId) -> Problem {
-    Problem::new(Code::ItemNotFound, format!("no item {id} is on sale"))
 }
 
 /// The caller of a read that a public catalog serves without a session. It is anonymous only on a buyer frontend with

@@ -31,8 +31,7 @@ use crate::auth::token::{Token, bearer};
 use crate::connections::Peer;
 use crate::limits::rate::Client;
 use crate::problem::{PROBLEM_JSON, Problem, RETRY_AFTER};
-use crate::server::observe::interrupted;
-use crate::server::observe::{self, AccessLog};
+use crate::server::observe::{self, AccessLog, interrupted};
 
 /// Always limited by address, or a password guesser could send a different token with each guess.
 const ANONYMOUS_PATHS: [&str; 3] = ["/v1/sessions", "/v1/buyers", "/v1/sellers"];

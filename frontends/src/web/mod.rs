@@ -1,20 +1,20 @@
 //! The shop at `/` and the API explorer at `/docs`. Both are static pages that use the public REST API.
 
-mod assets;
 mod origins;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use agora_process::Shop;
 use agora_proto::common::Role;
 use axum::Router;
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 
 use crate::app::App;
 use crate::handler::erase;
+use crate::problem::Problem;
 pub use origins::Origins;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; base-uri 'none'; \
@@ -29,7 +29,7 @@ pub fn router(role: Role, origins: Origins) -> Router<Arc<App>> {
         .route("/", get(erase(home)))
         .route("/docs", get(erase(docs)))
         .route("/docs/", get(erase(async || Redirect::permanent("../docs"))))
-        .merge(assets::router())
+        .route("/assets/{*path}", get(erase(asset)))
 }
 
 fn shop(role: Role, settings: Shop, origins: &Origins, headers: &HeaderMap) -> Response {
@@ -57,4 +57,33 @@ fn page(html: String, directives: &str) -> Response {
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
     (policy, headers, Html(html)).into_response()
+}
+
+/// The files under `/assets/`, which `build.rs` embeds.
+static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
+static ETAGS: LazyLock<Vec<String>> =
+    LazyLock::new(|| FILES.iter().map(|(_, bytes)| format!("\"{:08x}\"", crc32fast::hash(bytes))).collect());
+
+async fn asset(uri: Uri, request: HeaderMap) -> Result<Response, Problem> {
+    let wanted = uri.path().strip_prefix("/assets/");
+    let found = FILES.iter().zip(&*ETAGS).find(|((name, _), _)| Some(*name) == wanted);
+    let (&(name, bytes), etag) = found.ok_or_else(Problem::not_found)?;
+    let media_type = match name.rsplit('.').next() {
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/plain; charset=utf-8",
+    };
+    let headers = [
+        (header::CACHE_CONTROL, "no-cache"),
+        (header::CONTENT_TYPE, media_type),
+        (header::ETAG, etag.as_str()),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    let cached = request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
+    Ok(if cached.is_some_and(|tags| tags.contains(etag.as_str())) {
+        (StatusCode::NOT_MODIFIED, headers).into_response()
+    } else {
+        (headers, bytes).into_response()
+    })
 }

@@ -35,7 +35,7 @@ impl<S: Send + Sync> FromRequest<S> for ItemFields {
 
 /// Empty, or a [`fields::name`].
 pub fn line<'de, D: Deserializer<'de>, T: From<String>, const MAX: usize>(field: D) -> Result<T, D::Error> {
-    let text = string(field)?;
+    let text = fields::optional_text(field)?;
     if text.is_empty() {
         Ok(text.into())
     } else {
@@ -44,7 +44,7 @@ pub fn line<'de, D: Deserializer<'de>, T: From<String>, const MAX: usize>(field:
 }
 
 pub fn description<'de, D: Deserializer<'de>, T: From<String>>(field: D) -> Result<T, D::Error> {
-    let text = string(field)?;
+    let text = fields::optional_text(field)?;
     let count = text.chars().count();
     if count > DESCRIPTION_CHARS {
         return Err(Error::custom(format_args!(
@@ -72,9 +72,4 @@ pub fn image_url<'de, D: Deserializer<'de>, T: From<String>>(field: D) -> Result
     } else {
         Err(Error::custom("must be an http or https URL, or a path that starts with one /"))
     }
-}
-
-fn string<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
-    fields::nullable(field, "a string", |value| value.as_str().map(str::to_owned))
-        .map(Option::unwrap_or_default)
 }

@@ -1,4 +1,4 @@
-//! Card expiry dates.
+//! The formats of a card's fields, which the frontends and the financial service both check.
 
 /// A year and a month.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +19,7 @@ impl Month {
     /// Parses `MM/YYYY`.
     pub fn read(text: &str) -> Option<Self> {
         let (month, year) = text.split_once('/')?;
-        if !digits(month, 2) || !digits(year, 4) {
+        if !digits(month, 2, 2) || !digits(year, 4, 4) {
             return None;
         }
         let month: u8 = month.parse().ok()?;
@@ -27,6 +27,6 @@ impl Month {
     }
 }
 
-fn digits(text: &str, count: usize) -> bool {
-    text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit())
+pub fn digits(text: &str, min: usize, max: usize) -> bool {
+    (min..=max).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit())
 }
