@@ -9,9 +9,9 @@ use serde_json::json;
 use crate::client::{Client, Role};
 use crate::error::Error;
 use crate::model::{
-    AddToCart, Address, Card, Cart, DetailedItem, DetailedItemPage, Feedback, GiveFeedback, Item, ItemPage,
-    LineChanged, LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, SaveCart, SavedCart,
-    Search, Sort, TextSearch, Vote,
+    AddToCart, Address, Card, Cart, DetailedItem, DetailedItemPage, Feedback, Item, ItemPage, LineChanged,
+    LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, SaveCart, SavedCart, Search, Sort,
+    TextSearch, Vote,
 };
 use crate::transport::{Request, purchase_segment};
 
@@ -180,7 +180,7 @@ impl Client<Buyer> {
     /// `item_not_found`, `purchase_required`.
     pub async fn give_feedback(&self, item: ItemId, vote: Vote) -> Result<Feedback, Error> {
         let request =
-            Request::write(Method::PUT, format!("/items/{item}/feedback")).json(&GiveFeedback { vote })?;
+            Request::write(Method::PUT, format!("/items/{item}/feedback")).json(&json!({ "vote": vote }))?;
         self.write(request.with_purpose(Purpose::Feedback)).await
     }
 }

@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::error::Error;
+use crate::error::{Error, Problem};
 use crate::model::{
-    AccountCreated, CategoryPage, Credentials, NewAccount, OpenedSession, Page, Problem, Rating, Session,
+    AccountCreated, CategoryPage, Credentials, NewAccount, OpenedSession, Page, Rating, Session,
 };
 use crate::options::ClientOptions;
 use crate::transport::{Answer, Request, Transport};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
+
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
@@ -101,5 +103,27 @@ impl Error {
             Error::Unavailable(_) | Error::Configuration(_) => false,
             Error::OutcomeUnknown(_) | Error::BadAnswer(_) => true,
         }
+    }
+}
+
+/// An error response (`application/problem+json`).
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Problem {
+    pub title: String,
+    pub detail: String,
+    pub code: String,
+    pub field: Option<String>,
+}
+
+impl Problem {
+    /// Returns an empty problem if the body is malformed.
+    pub(crate) fn read(body: &[u8]) -> Self {
+        serde_json::from_slice(body).unwrap_or_default()
+    }
+
+    /// The human-readable message.
+    pub(crate) fn text(&self) -> &str {
+        if self.detail.is_empty() { &self.title } else { &self.detail }
     }
 }

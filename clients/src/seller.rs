@@ -9,9 +9,9 @@ use serde_json::json;
 use crate::client::{Client, Role, parse};
 use crate::error::Error;
 use crate::model::{
-    ChangePrice, DetailedItem, DetailedItemPage, DetailedSalePage, DetailsEdit, Item, ItemDetails, ItemEdit,
-    ItemPage, LineChanged, LineStatus, NewItem, Page, Rating, RegisteredItem, Restock, SalePage,
-    Uncategorized, UnitsOnSale, UpdateUnits, WithDetails,
+    DetailedItem, DetailedItemPage, DetailedSalePage, DetailsEdit, Item, ItemDetails, ItemEdit, ItemPage,
+    LineChanged, LineStatus, NewItem, Page, Rating, RegisteredItem, Restock, SalePage, Uncategorized,
+    UnitsOnSale, WithDetails,
 };
 use crate::transport::{Request, purchase_segment};
 
@@ -88,8 +88,7 @@ impl Client<Seller> {
     /// # Errors
     /// `item_not_found`, `not_owner`, `invalid_field`.
     pub async fn change_price(&self, item: ItemId, price: Cents) -> Result<Item, Error> {
-        let request = Request::write(Method::PATCH, format!("/items/{item}")).json(&ChangePrice { price })?;
-        self.write(request).await
+        self.edit_item(item, &ItemEdit { price: Some(price), ..ItemEdit::default() }).await
     }
 
     /// Changes an item's name, keywords, condition or price, atomically.
@@ -165,7 +164,7 @@ impl Client<Seller> {
     /// `insufficient_stock`, `item_not_found`, `not_owner`.
     pub async fn update_units(&self, item: ItemId, delta: i64) -> Result<UnitsOnSale, Error> {
         let request =
-            Request::write(Method::POST, format!("/items/{item}/units")).json(&UpdateUnits { delta })?;
+            Request::write(Method::POST, format!("/items/{item}/units")).json(&json!({ "delta": delta }))?;
         self.write(request).await
     }
 

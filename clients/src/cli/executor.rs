@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::IsTerminal;
+use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,7 +17,6 @@ use super::failure::{CliError, INTERRUPTED};
 use super::last_call::{LastCall, LastFrontend};
 use super::output::note;
 use super::program::Program;
-use super::servers;
 use super::session_file::{SessionFile, StoredSession};
 use crate::client::KeyWatch;
 use crate::{Client, Error, Failure};
@@ -56,7 +56,7 @@ impl<P: Program> Executor<P> {
     pub fn open(common: &Common) -> Result<Self, CliError> {
         let servers = common.servers(&P::METADATA);
         let client = Client::with_ca_cert(servers.clone(), common.options(), common.ca_cert.as_deref())?;
-        servers::look_up(&servers)?;
+        look_up(&servers)?;
         let file = SessionFile::open(common.session_file.clone(), &P::METADATA)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime =
@@ -238,4 +238,33 @@ fn map_missing_token(error: CliError) -> CliError {
 
 fn is_invalid_session(error: &CliError) -> bool {
     matches!(error, CliError::Call(error) if error.code() == Some("invalid_session"))
+}
+
+/// Succeeds if at least one server's host resolves. Thus a typo fails at once instead of at the deadline.
+fn look_up(servers: &[String]) -> Result<(), CliError> {
+    let mut unknown = Vec::new();
+    for server in servers {
+        let url = if server.contains("://") { server.clone() } else { format!("http://{server}") };
+        let Ok(url) = reqwest::Url::parse(&url) else { continue };
+        let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else { continue };
+        match (host.trim_matches(['[', ']']), port).to_socket_addrs() {
+            Ok(_) => return Ok(()),
+            Err(error) => unknown.push(format!("can't resolve server \"{server}\": {error}")),
+        }
+    }
+    Err(CliError::Local(unknown.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fails_only_if_no_host_resolves() {
+        let unknown = "nobody.invalid:8201".to_owned();
+        let error = look_up(std::slice::from_ref(&unknown)).unwrap_err();
+        assert!(error.exit_code() == 2 && error.to_string().contains("nobody.invalid"), "{error}");
+        look_up(&[unknown, "http://127.0.0.1:8201".into()]).unwrap();
+        look_up(&["[::1]:8201".into()]).unwrap();
+    }
 }

@@ -11,7 +11,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::failure::CliError;
+use super::items::listed;
 use super::output::Output;
+use super::paging::Paging;
 use super::table::printable;
 use crate::{ItemId, SellerClient};
 
@@ -65,7 +67,8 @@ impl ImportArguments {
 
     pub async fn run(self, client: &SellerClient) -> Result<Output, CliError> {
         let mut import = *self.import;
-        let listed = if self.dry_run && !self.update { Vec::new() } else { apply::listed(client).await? };
+        let listed =
+            if self.dry_run && !self.update { Vec::new() } else { listed(client, Paging::default()).await? };
         let mut before = Listings::default();
         listed.iter().for_each(|(id, item, details)| before.insert(*id, item, details));
         let (updates, skipped) = if self.update {

@@ -6,8 +6,8 @@ use super::failure::CliError;
 use super::output::Output;
 use super::paging::{Paging, more};
 use super::table::{Column, key_values, printable, table};
-use crate::model::{DetailedItem, Rating};
-use crate::{Client, Error, Role, SellerClient};
+use crate::model::{DetailedItem, ItemDetails, NewItem, Rating};
+use crate::{Client, Error, ItemId, Role, SellerClient};
 
 /// Fetches the seller's items with their details, and the next cursor.
 pub(super) async fn own(
@@ -17,6 +17,15 @@ pub(super) async fn own(
     paging
         .fetch(async |page| client.detailed_items(&page).await.map(|page| (page.items, page.next_cursor)))
         .await
+}
+
+/// Fetches all remaining pages of the seller's items, as the rows of a spreadsheet.
+pub(super) async fn listed(
+    client: &SellerClient,
+    paging: Paging,
+) -> Result<Vec<(ItemId, NewItem, ItemDetails)>, Error> {
+    let (items, _) = own(client, &paging.whole()).await?;
+    Ok(items.into_iter().map(|it| (it.item.item_id, it.item.into(), it.details)).collect())
 }
 
 pub(super) fn items(items: &[DetailedItem], next: Option<&str>) -> Result<Output, CliError> {

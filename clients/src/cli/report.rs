@@ -1,12 +1,12 @@
-//! Prints errors to standard error, as text or JSON.
+//! Prints errors to standard error, as JSON or as text with a hint on what to do.
 
 use std::ffi::OsStr;
 
 use super::failure::{CliError, DONE, USAGE};
-use super::hints::hint;
 use super::output::note;
 use super::program::Metadata;
 use super::table::printable;
+use crate::Error;
 
 /// Prints the error, and returns its exit code.
 pub(super) fn error(error: &CliError, metadata: &Metadata, json: bool) -> u8 {
@@ -44,4 +44,134 @@ fn in_one_line(error: &clap::Error) -> String {
     let rest = ["\n\nUsage:", "\n\nFor more information"].iter().filter_map(|rest| text.find(rest));
     let wrong = text.get(..rest.min().unwrap_or(text.len())).unwrap_or(&text);
     wrong.trim_start_matches("error: ").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// How frontends word it. The code is `unavailable` whichever service is down.
+const PAYMENTS_DOWN: &str = "the financial service is unavailable";
+
+/// Suggests the user's next step.
+fn hint(error: &CliError, metadata: &Metadata) -> Option<String> {
+    let name = metadata.name;
+    match error {
+        CliError::BadFile { problems, count } => {
+            let more = (*count > problems.len()).then(|| format!("and {} more", count - problems.len()));
+            let lines = problems.iter().map(|problem| printable(&problem.to_string()));
+            Some(lines.chain(more).collect::<Vec<_>>().join("\n  "))
+        }
+        CliError::Call(Error::Unavailable(failure)) if failure.code == Some("rate_limited") => {
+            Some("Nothing was done. Try again later.".to_owned())
+        }
+        CliError::Call(Error::Unavailable(failure) | Error::OutcomeUnknown(failure))
+            if failure.reason.contains(PAYMENTS_DOWN) =>
+        {
+            let unchanged = "Nothing was bought, and the cart is unchanged. Try again later.";
+            Some(format!("Payments are down. {}", error.key().map_or(unchanged.to_owned(), retry_hint)))
+        }
+        CliError::Unfinished(_) => Some("Run it again to import the rest; no stock is doubled.".to_owned()),
+        CliError::NotLoggedIn => refusal("missing_token", None, name),
+        CliError::Call(Error::Refused { code, field, .. }) => {
+            let first_attempt =
+                error.key().map(|key| format!("An earlier attempt had no answer. {}", retry_hint(key)));
+            let hints = [refusal(code, field.as_deref(), name), first_attempt];
+            hints.into_iter().flatten().reduce(|first, second| format!("{first}\n  {second}"))
+        }
+        CliError::Call(Error::Unavailable(failure)) if failure.code.is_some() => {
+            Some("Nothing was done. Try again later; `agora status` shows what is down.".to_owned())
+        }
+        CliError::BadCertificate(_) => Some(
+            "Nothing was sent. Check the server's name, and give a private CA with --ca-cert.".to_owned(),
+        ),
+        CliError::Call(Error::Unavailable(_)) => Some(format!(
+            "Nothing was done. Is the cluster up (`agora up`)? Name its {name} frontends with --server or {}.",
+            metadata.servers_variable
+        )),
+        CliError::Call(Error::OutcomeUnknown(_)) | CliError::Interrupted { key: Some(_) } => {
+            error.key().map(retry_hint)
+        }
+        CliError::Call(Error::BadAnswer(_)) => {
+            Some(format!("Is this a {name} frontend of the marketplace, of this version? See --server."))
+        }
+        CliError::Call(Error::Configuration(_))
+        | CliError::Local(_)
+        | CliError::NotWritten(_)
+        | CliError::Interrupted { key: None } => None,
+    }
+}
+
+fn retry_hint(key: &str) -> String {
+    format!(
+        "It may or may not have been done. Repeat the command with --idempotency-key {key} to apply it exactly once."
+    )
+}
+
+/// Maps an API field to its command-line name.
+fn argument_name(field: &str) -> String {
+    match field {
+        "card.name" => "--card-name".to_owned(),
+        "card.number" => "--card-number".to_owned(),
+        "card.expiry" => "--expiry".to_owned(),
+        "card.security_code" => "--security-code".to_owned(),
+        "tags" => "--tag".to_owned(),
+        "sku" | "title" | "description" | "image_url" | "category_name" | "tracking" => {
+            format!("--{}", field.replace('_', "-"))
+        }
+        field => match field.strip_prefix("ship_to.") {
+            Some(part) => format!("--ship-{}", part.replace('_', "-")),
+            None => format!("`{field}`"),
+        },
+    }
+}
+
+fn list_orders(name: &str) -> &'static str {
+    if name == "buyer" { "agora buyer purchases" } else { "agora seller sales" }
+}
+
+fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
+    let text = match code {
+        "missing_token" => format!("Log in first: agora {name} login USERNAME"),
+        "invalid_session" => format!(
+            "The session has ended (sessions expire after five idle minutes), or belongs to another \
+             cluster. Log in again: agora {name} login USERNAME"
+        ),
+        "bad_credentials" => format!("Check the username and the password. No account yet? agora {name} create-account USERNAME"),
+        "username_taken" => "Choose another username.".to_owned(),
+        "not_found" | "method_not_allowed" => format!(
+            "The server has no such call. Is it one of the marketplace's {name} frontends, and of this version? See --server."
+        ),
+        "item_not_found" => match name {
+            "buyer" => "See what is on sale: agora buyer search".to_owned(),
+            _ => "See what you have on sale: agora seller items".to_owned(),
+        },
+        "not_in_cart" => "See what is in the cart: agora buyer cart".to_owned(),
+        "cart_empty" => "Add an item first: agora buyer add ITEM_ID".to_owned(),
+        "insufficient_stock" if name == "buyer" => "See how many units are on sale: agora buyer item ITEM_ID".to_owned(),
+        "insufficient_stock" => "See how many units are on sale: agora seller items".to_owned(),
+        "saved_cart_conflict" => {
+            "Another session saved its cart, or bought it. `agora buyer cart` shows the current saved \
+             version; `agora buyer save --expected-version N` replaces it."
+                .to_owned()
+        }
+        "purchase_conflict" => "Another purchase of this session is in flight. Check its outcome: agora buyer purchases".to_owned(),
+        "purchase_not_found" => format!("Check the purchase's id and the item's: {}", list_orders(name)),
+        "status_conflict" if name == "buyer" => {
+            format!("Only a paid line can be cancelled; its seller can refund a shipped one. See its status: {}", list_orders(name))
+        }
+        "status_conflict" => {
+            format!("Only a paid line can be shipped, and only a paid or shipped one refunded. See its status: {}", list_orders(name))
+        }
+        "purchase_required" => "This marketplace takes feedback only on items that you bought.".to_owned(),
+        "purchase_failed" => "Nothing was bought, and the cart is unchanged. Try again later, without --idempotency-key.".to_owned(),
+        "price_changed" => "The cart is unchanged. Check the new total, then buy again: agora buyer cart".to_owned(),
+        "payment_declined" => "Nothing was bought, and the cart is unchanged. Try again, or use another card.".to_owned(),
+        "wrong_role" => format!(
+            "Is the server one of the marketplace's {name} frontends? See --server. If it is, log in as a {name}: agora {name} login USERNAME"
+        ),
+        "idempotency_key_reused" => "This key was used with different parameters (for a purchase, maybe another name or number on the \
+         card, or another address). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
+                .to_owned(),
+        "idempotency_key_expired" => "Check whether the first call took effect before you run the command without --idempotency-key.".to_owned(),
+        "invalid_field" => format!("Fix {} and try again.", argument_name(field?)),
+        _ => return None,
+    };
+    Some(text)
 }

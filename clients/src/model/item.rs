@@ -90,17 +90,6 @@ pub struct UnitsOnSale {
     pub quantity: u64,
 }
 
-#[derive(Serialize)]
-pub(crate) struct ChangePrice {
-    #[serde(with = "text")]
-    pub price: Cents,
-}
-
-#[derive(Serialize)]
-pub(crate) struct UpdateUnits {
-    pub delta: i64,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

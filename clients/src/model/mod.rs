@@ -7,7 +7,6 @@ mod details;
 mod item;
 mod order;
 mod page;
-mod problem;
 mod purchase;
 mod rating;
 mod text;
@@ -21,15 +20,12 @@ pub use cart::{Cart, CartLine, SavedCart};
 pub(crate) use cart::{TitledCart, TitledLine};
 pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};
 pub(crate) use details::{Uncategorized, WithDetails};
-pub(crate) use item::{ChangePrice, UpdateUnits};
 pub use item::{Item, ItemEdit, ItemPage, RegisteredItem, UnitsOnSale};
 pub(crate) use order::LineChanged;
 pub use order::{
     Address, DetailedSale, DetailedSalePage, LineState, LineStatus, Order, OrderLine, OrderPage, Restock,
 };
 pub use page::{Page, Search, Sort, TextSearch};
-pub(crate) use problem::Problem;
 pub(crate) use purchase::MakePurchase;
 pub use purchase::{Card, Purchase, PurchaseLine, PurchasePage, Sale, SalePage};
-pub(crate) use rating::GiveFeedback;
 pub use rating::{Feedback, Rating, Vote};

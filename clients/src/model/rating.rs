@@ -27,11 +27,6 @@ impl clap::ValueEnum for Vote {
     }
 }
 
-#[derive(Serialize)]
-pub(crate) struct GiveFeedback {
-    pub vote: Vote,
-}
-
 /// An item's vote counts. Only each buyer's latest vote counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Feedback {

@@ -1,13 +1,14 @@
 //! Sends a request once, to one frontend, and classifies the result.
 
+use std::error::Error as StdError;
+use std::io;
 use std::time::Duration;
 
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use tokio::sync::Notify;
 
-use super::cause::{is_bad_certificate, is_not_http};
 use super::request::Request;
-use crate::error::Error;
+use crate::error::{Error, Problem};
 
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -117,7 +118,7 @@ fn classify(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Dura
     if status < 300 {
         return Outcome::Answered { status, body };
     }
-    let problem = crate::model::Problem::read(&body);
+    let problem = Problem::read(&body);
     let (effect, fault) = match status {
         429 => (Effect::None, Fault::RateLimited { retry_after }),
         503 => (Effect::None, Fault::Busy { retry_after }),
@@ -145,7 +146,7 @@ fn unreachable(frontend: &str, error: &reqwest::Error) -> Failed {
 }
 
 /// The most specific message, such as "Connection refused (os error 111)".
-fn root_cause(error: &dyn std::error::Error) -> String {
+fn root_cause(error: &dyn StdError) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -157,6 +158,25 @@ fn root_cause(error: &dyn std::error::Error) -> String {
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds: u32 = headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
     Some(Duration::from_secs(seconds.into()))
+}
+
+/// Whether the server's certificate failed verification.
+fn is_bad_certificate(error: &(dyn StdError + 'static)) -> bool {
+    matches!(find(error), Some(rustls::Error::InvalidCertificate(_)))
+}
+
+/// Whether the response is not HTTP, such as a TLS alert in reply to a plaintext request.
+fn is_not_http(error: &(dyn StdError + 'static)) -> bool {
+    find::<hyper::Error>(error)
+        .is_some_and(|error| error.is_parse() && !error.is_parse_status() && !error.is_parse_too_large())
+}
+
+fn find<'a, T: StdError + 'static>(error: &'a (dyn StdError + 'static)) -> Option<&'a T> {
+    match error.downcast_ref::<io::Error>() {
+        // Its `source` skips the payload.
+        Some(error) => find(error.get_ref()?),
+        None => error.downcast_ref().or_else(|| find(error.source()?)),
+    }
 }
 
 #[cfg(test)]
@@ -200,5 +220,14 @@ mod tests {
         let headers = headers(&request, Some("t")).unwrap();
         assert_eq!(headers["idempotency-key"], "3-17");
         assert!(headers[AUTHORIZATION].is_sensitive());
+    }
+
+    #[test]
+    fn the_type_decides_and_not_the_text() {
+        let expired = rustls::Error::InvalidCertificate(rustls::CertificateError::Expired);
+        assert!(!is_bad_certificate(&io::Error::other(expired.to_string())));
+        assert!(is_bad_certificate(&io::Error::other(io::Error::other(expired))));
+        assert!(!is_bad_certificate(&io::Error::other(rustls::Error::DecryptError)));
+        assert!(!is_not_http(&io::Error::other("invalid HTTP version parsed")));
     }
 }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use super::attempt::{Effect, Failed, Outcome};
-use crate::model::Problem;
+use crate::error::Problem;
 
 pub(super) type InFlight<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 

@@ -12,7 +12,6 @@ mod attempt;
 mod backoff;
 mod budget;
 mod call;
-mod cause;
 mod detector;
 mod frontends;
 mod late;

@@ -6,13 +6,13 @@
 
 use std::collections::HashSet;
 
-use agora_catalog::{ItemDetails, Offer, Update};
+use agora_catalog::{Offer, Update};
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 
 use crate::cli::failure::CliError;
 use crate::cli::paging::Paging;
-use crate::model::{DetailsEdit, ItemEdit, NewItem};
+use crate::model::{DetailsEdit, ItemEdit};
 use crate::{Error, ItemId, SellerClient};
 
 const IN_FLIGHT_MAX: usize = 32;
@@ -20,12 +20,6 @@ const IN_FLIGHT_MAX: usize = 32;
 const ROWS_PER_CALL_IN_FLIGHT: usize = 50;
 /// How often an item can be imported and removed again while its keys are on record.
 const ROUNDS_MAX: usize = 100;
-
-pub async fn listed(client: &SellerClient) -> Result<Vec<(ItemId, NewItem, ItemDetails)>, Error> {
-    let page = async |page| client.detailed_items(&page).await.map(|page| (page.items, page.next_cursor));
-    let (items, _) = Paging::default().whole().fetch(page).await?;
-    Ok(items.into_iter().map(|it| (it.item.item_id, it.item.into(), it.details)).collect())
-}
 
 /// Returns the items' ids. A key that is still on record gives the id of its first import.
 pub async fn register(client: &SellerClient, offers: &[Offer]) -> Result<Vec<ItemId>, CliError> {

@@ -14,7 +14,7 @@ use super::orders::LineArguments;
 use super::output::Output;
 use super::paging::Paging;
 use super::program::{Metadata, Program};
-use crate::model::{DetailsEdit, ItemEdit, LineStatus, NewItem, Restock};
+use crate::model::{DetailsEdit, ItemEdit, LineStatus, Restock};
 use crate::{Cents, ItemId, Seller, SellerClient};
 
 #[derive(Subcommand)]
@@ -180,9 +180,7 @@ impl Program for Seller {
 }
 
 async fn csv(client: &SellerClient, paging: Paging) -> Result<Output, CliError> {
-    let (items, _) = items::own(client, &paging.whole()).await?;
-    let rows =
-        Vec::from_iter(items.into_iter().map(|it| (it.item.item_id, NewItem::from(it.item), it.details)));
+    let rows = items::listed(client, paging).await?;
     let csv = agora_catalog::write_detailed(rows.iter().map(|(id, item, details)| (*id, item, details)));
     Output::new(&csv, &json!({ "csv": csv }))
 }
