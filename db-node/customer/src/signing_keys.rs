@@ -2,6 +2,7 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
+use agora_proto::message;
 use agora_proto::v1::customer::{RetiredKey, RotateSigningKey, SigningKey, SigningKeys, response::Body};
 
 use crate::state::CustomerDb;
@@ -52,16 +53,11 @@ impl CustomerDb {
     }
 
     pub(crate) fn signing_keys(&self, now: Timestamp) -> Body {
-        let mut keys = SigningKeys::default();
-        keys.current = self.current_key();
-        for row in
-            self.security.retired_keys.get(&()).into_iter().flatten().filter(|row| row.expires_ms > now.0)
-        {
-            let mut key = RetiredKey::default();
-            (key.pkcs8, key.retired_at_ms) = (row.pkcs8.clone().into(), row.retired_at_ms);
-            keys.retired.push(key);
-        }
-        Body::SigningKeys(keys)
+        let rows = self.security.retired_keys.get(&()).into_iter().flatten();
+        let retired = rows.filter(|row| row.expires_ms > now.0).map(|row| {
+            message!(RetiredKey { pkcs8: row.pkcs8.clone().into(), retired_at_ms: row.retired_at_ms })
+        });
+        Body::SigningKeys(message!(SigningKeys { current: self.current_key(), retired: retired.collect() }))
     }
 
     fn current_key(&self) -> Option<SigningKey> {

@@ -1,5 +1,6 @@
 //! Outgoing connections.
 
+use std::error::Error;
 use std::io;
 use std::pin::Pin;
 use std::time::Duration;
@@ -13,7 +14,6 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{self, Channel, Endpoint, Uri};
 use tower::util::BoxService;
 
-use crate::refusal::HandshakeError;
 use crate::revocable::Peer;
 use crate::trust::Side;
 use crate::verifier::Verifier;
@@ -114,4 +114,44 @@ async fn connect(address: &HostPort) -> io::Result<TcpStream> {
         }
     }
     TcpStream::connect(last).await.map_err(|error| first_error.unwrap_or(error))
+}
+
+/// The cause is no `source`, or printed chains would show it twice.
+#[derive(Debug, thiserror::Error)]
+#[error("TLS handshake failed: {0}")]
+struct HandshakeError(io::Error);
+
+/// Whether we refused the server's certificate, or the server sent an alert, as it does to refuse ours.
+pub fn is_tls_refusal(error: &(dyn Error + 'static)) -> bool {
+    use rustls::Error::{AlertReceived, General, InvalidCertificate, NoCertificatesPresented};
+    if let Some(HandshakeError(cause)) = error.downcast_ref() {
+        is_tls_refusal(cause)
+    } else if let Some(error) = error.downcast_ref::<io::Error>() {
+        // Its `source` skips the payload.
+        error.get_ref().is_some_and(|payload| is_tls_refusal(payload))
+    } else if let Some(error) = error.downcast_ref::<rustls::Error>() {
+        // Our verifier reports a wrong role as `General`.
+        matches!(error, InvalidCertificate(_) | NoCertificatesPresented | AlertReceived(_) | General(_))
+    } else {
+        error.source().is_some_and(is_tls_refusal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_type_decides_and_not_the_text() {
+        let status = |cause| tonic::Status::from_error(Box::new(io::Error::other(HandshakeError(cause))));
+        for refusal in [
+            rustls::Error::InvalidCertificate(rustls::CertificateError::Expired),
+            rustls::Error::AlertReceived(rustls::AlertDescription::UnknownCA),
+        ] {
+            assert!(!is_tls_refusal(&tonic::Status::unavailable(refusal.to_string())));
+            assert!(!is_tls_refusal(&status(io::Error::other(refusal.to_string()))));
+            assert!(is_tls_refusal(&status(io::Error::other(refusal))));
+        }
+        assert!(!is_tls_refusal(&status(io::ErrorKind::ConnectionReset.into())));
+    }
 }

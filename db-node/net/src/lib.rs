@@ -12,7 +12,6 @@ mod hedge;
 mod host_port;
 mod inspect;
 mod pacing;
-mod refusal;
 mod requirements;
 mod resolve;
 mod revocable;
@@ -25,10 +24,9 @@ pub use accept::{Accepted, Acceptor, Caller};
 pub use certificate::CertRole;
 pub use compat::{Address, endpoint, listen, serde_address};
 pub use credentials::{Credentials, PemFiles, TlsError};
-pub use dial::Dialer;
+pub use dial::{Dialer, is_tls_refusal};
 pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
 pub use host_port::{AddressError, HostPort};
-pub use refusal::is_tls_refusal;
 pub use requirements::{Usage, Validity};
 
 /// A connection, with or without TLS.

@@ -2,21 +2,17 @@
 //!
 //! It knows neither the databases nor the marketplace.
 
-mod allocator;
 mod bounded_read;
 mod compat;
 mod config;
 mod free_ports;
 mod lifeline;
-mod logging;
 mod open_files;
-mod priority;
 mod program;
 mod runtime;
 mod server;
 mod shutdown;
 
-pub use allocator::allocator_setting;
 pub use bounded_read::{read_text, read_text_file};
 pub use compat::*;
 pub use config::{
@@ -25,11 +21,9 @@ pub use config::{
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, is_launched, watch_lifeline};
-pub use logging::init_logging;
 pub use open_files::{connections_possible, raise_open_files};
-pub use priority::{Turn, let_others_go_first};
-pub use program::run_program;
-pub use runtime::{colocated_runtime, crowd_runtime, runtime};
+pub use program::{allocator_setting, init_logging, run_program};
+pub use runtime::{Turn, colocated_runtime, crowd_runtime, let_others_go_first, runtime};
 pub use server::{RESTORE_STAGING, Server, refuse_unfinished_restore};
 pub use shutdown::{Shutdown, shutdown_signal};
 
