@@ -14,7 +14,7 @@ mod server;
 mod shutdown;
 
 pub use bounded_read::{read_text, read_text_file};
-pub use compat::*;
+pub use compat::{ClusterFile, Endpoint, Financial, Seats, can_be_found_at, standard_cluster};
 pub use config::{
     Accounts, Admission, ClusterFileError, DATABASE_NODES_MAX, Http, Links, Log, LogStore, Network, Role,
     Shop, Timing, Tls,
