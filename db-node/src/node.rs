@@ -106,7 +106,7 @@ impl Node {
             node: name.to_owned(),
             database: kind.name(),
             members: member::members(kind, config).into_iter().map(|(at, (name, _))| (at, name)).collect(),
-            roster: None,
+            roster: running.roster(),
             calls_max: config.admission.node_calls,
             call_bytes_max: config.admission.node_call_bytes,
             disk: Arc::new(move || Disk {

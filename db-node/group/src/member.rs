@@ -1,7 +1,5 @@
 //! Starts, stops and bootstraps the members of a group, so that the caller names its protocol only once.
 
-use std::sync::Arc;
-
 use agora_group_raft::internal as raft;
 use agora_group_replica::handle::GroupHandle;
 use agora_group_replica::machine::MachineKind;
@@ -49,7 +47,7 @@ impl Replication {
                 }
                 Replication::Raft => {
                     let (group, service, running) = raft::start(kind, options).await?;
-                    (group.with_resize(Arc::new(running.roster())), service, Running::Raft(Box::new(running)))
+                    (group, service, Running::Raft(Box::new(running)))
                 }
             })
         })
@@ -110,6 +108,15 @@ impl Running {
         }
     }
 
+    /// Takes the membership changes of a Raft group. It keeps the WAL open, so it is no part of the [`GroupHandle`],
+    /// which background tasks still hold after a stop.
+    pub fn roster(&self) -> Option<raft::Roster> {
+        match self {
+            Running::Broadcast(_) => None,
+            Running::Raft(running) => Some(running.roster()),
+        }
+    }
+
     /// Does nothing unless this member is a Raft leader.
     pub async fn transfer_leadership(&self) {
         if let Running::Raft(running) = self {
@@ -127,5 +134,48 @@ impl Running {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use agora_product::ProductDb;
+    use agora_storage::Identity;
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stop_closes_the_wal_although_a_handle_remains() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+        let directory = Directory::open(root.path(), &identity).unwrap();
+        let (log, members) = (directory.log(), [(0, ("n".into(), ([127, 0, 0, 1], 0).into()))].into());
+        let options = MemberOptions {
+            cluster: "c".into(),
+            me: 0,
+            members,
+            directory,
+            calls_max: 8,
+            peers: Default::default(),
+        };
+        let (group, service, running) =
+            Replication::Raft.start(MachineKind::of::<ProductDb>(), options).await.unwrap();
+        let closed = async {
+            while group.execute_no_op().await.is_err() {
+                sleep(Duration::from_millis(10)).await;
+            }
+            // The last commit index has no later write to travel with, so only closing the WAL saves it.
+            let before = log.meta("committed");
+            running.stop().await;
+            drop(service);
+            while log.meta("committed") == before {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), closed).await.unwrap();
+        drop(group);
     }
 }

@@ -45,7 +45,7 @@ pub struct ServiceOptions {
     pub database: &'static str,
     /// The members' names in the cluster file, by member id.
     pub members: BTreeMap<usize, String>,
-    /// The handle for membership changes of a Raft group, if its `GroupHandle` refuses them.
+    /// The handle for membership changes of a Raft group.
     pub roster: Option<Roster>,
     /// The limit on calls in flight, over all streams.
     pub calls_max: usize,
