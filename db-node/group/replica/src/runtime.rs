@@ -96,6 +96,29 @@ pub(crate) fn produce<T: Send + 'static>(
     made
 }
 
+/// A thread that is joined when this is dropped. Its owner must declare it after the channel whose end stops it.
+#[derive(Debug)]
+pub(crate) struct Thread(Option<std::thread::JoinHandle<()>>);
+
+impl Thread {
+    /// Fails in a simulation, because no seed would decide when the thread runs.
+    pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
+        if is_simulated() {
+            return Err(std::io::Error::other("a simulation has no threads"));
+        }
+        Ok(Thread(Some(std::thread::Builder::new().name(name.into()).spawn(run)?)))
+    }
+}
+
+impl Drop for Thread {
+    fn drop(&mut self) {
+        if let Some(thread) = self.0.take() {
+            // The panic hook has reported any panic.
+            let _ = thread.join();
+        }
+    }
+}
+
 /// A random duration below `limit`, which must not be zero.
 pub fn random_below(limit: Duration) -> Duration {
     match SIMULATOR.get() {

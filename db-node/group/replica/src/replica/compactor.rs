@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use agora_storage::{Compaction, StorageError};
 
 use super::disk::StateDisk;
 use super::error::ReplicaError;
+use crate::runtime::Thread;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often live bytes are counted, to detect a shrunken state. The interval is at least `COUNT_SPACING`
@@ -32,30 +32,16 @@ pub(super) trait Upkeep: Send + Sync {
 /// Dropping it joins the thread, which releases the store.
 #[derive(Debug)]
 pub(crate) struct Compactor {
-    stop: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
+    _stop: SyncSender<()>,
+    _thread: Option<Thread>,
 }
 
 impl Compactor {
     pub(super) fn spawn(store: Arc<dyn StateDisk>, upkeep: Arc<dyn Upkeep>) -> Compactor {
         let (stop, stopped) = mpsc::sync_channel(1);
-        if crate::runtime::is_simulated() {
-            return Compactor { stop: None, thread: None };
-        }
         let run = move || compact_when_due(&*store, &*upkeep, COUNT_EVERY, &stopped);
         // Without the thread, the store still works but is not compacted.
-        let thread = std::thread::Builder::new().name("state-compactor".into()).spawn(run).ok();
-        Compactor { stop: Some(stop), thread }
-    }
-}
-
-impl Drop for Compactor {
-    fn drop(&mut self) {
-        self.stop = None;
-        if let Some(thread) = self.thread.take() {
-            // The panic hook has reported any panic.
-            let _ = thread.join();
-        }
+        Compactor { _stop: stop, _thread: Thread::spawn("state-compactor", run).ok() }
     }
 }
 

@@ -15,7 +15,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use agora_machine::{HistoryRows, Malformed, Record, Timestamp};
@@ -30,10 +29,10 @@ pub use self::error::ReplicaError;
 use self::history::{Alarm, catch_history_failure};
 pub use self::store::LoadedState;
 use self::store::Store;
-use crate::handle::Command;
-use crate::handle::{Failure, GroupHandle, Query};
+use crate::handle::{Command, Failure, GroupHandle, Query};
 use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
+use crate::runtime::Thread;
 use crate::status::Publisher;
 
 /// Queries per acquisition of the read lock. A chunk overlaps its cache misses, and bounds how long a writer
@@ -168,9 +167,9 @@ enum Flush {
 /// The write-behind thread. It exits and releases the store with the last clone of the replica.
 #[derive(Debug)]
 struct Saver {
-    wake: Option<SyncSender<()>>,
-    stop: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
+    wake: SyncSender<()>,
+    _stop: SyncSender<()>,
+    thread: Option<Thread>,
 }
 
 impl Saver {
@@ -178,28 +177,14 @@ impl Saver {
         let (wake, woken) = mpsc::sync_channel(1);
         let (stop, stopped) = mpsc::sync_channel(1);
         let run = move || save_when_woken(&core, &woken, &stopped);
-        if crate::runtime::is_simulated() {
-            return Saver { wake: None, stop: None, thread: None };
-        }
         // Without the thread, `apply` saves synchronously.
-        let thread = std::thread::Builder::new().name("state-saver".into()).spawn(run).ok();
-        Saver { wake: Some(wake), stop: Some(stop), thread }
+        Saver { wake, _stop: stop, thread: Thread::spawn("state-saver", run).ok() }
     }
 
     /// Returns whether the thread is running.
     fn wake(&self) -> bool {
         // A full channel means that it has been woken already.
-        self.wake.as_ref().is_some_and(|wake| wake.try_send(()) != Err(TrySendError::Disconnected(())))
-    }
-}
-
-impl Drop for Saver {
-    fn drop(&mut self) {
-        (self.wake, self.stop) = (None, None);
-        if let Some(thread) = self.thread.take() {
-            // The panic hook has reported any panic.
-            let _ = thread.join();
-        }
+        self.wake.try_send(()) != Err(TrySendError::Disconnected(()))
     }
 }
 

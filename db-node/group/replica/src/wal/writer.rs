@@ -3,7 +3,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use agora_storage::{LogBatch, StorageError};
@@ -11,14 +10,15 @@ use agora_storage::{LogBatch, StorageError};
 use super::batch::{Batch, Outcome, Queue, Write};
 use super::disk::LogDisk;
 use super::health::DiskHealth;
+use crate::runtime::Thread;
 
 /// After this long without a write, the log records that its end is durable. Doing so after each fsync would slow every write.
 const IDLE: Duration = Duration::from_millis(100);
 
 /// Callers bound their writes in flight. Dropping it blocks until the queue is written.
 pub struct Writer {
-    queue: Option<Queue>,
-    thread: Option<JoinHandle<()>>,
+    queue: Queue,
+    _thread: Option<Thread>,
     health: DiskHealth,
 }
 
@@ -32,38 +32,24 @@ impl Writer {
     pub fn spawn(log: Arc<dyn LogDisk>) -> std::io::Result<Writer> {
         let health = DiskHealth::default();
         if let Some(queue) = log.simulated_writer(&health) {
-            return Ok(Writer { queue: Some(queue), thread: None, health });
+            return Ok(Writer { queue, _thread: None, health });
         }
         let ((writes, queued), observed) = (channel(), health.clone());
-        let thread = std::thread::Builder::new()
-            .name("log-writer".into())
-            .spawn(move || run(&*log, &observed, &queued))?;
+        let thread = Thread::spawn("log-writer", move || run(&*log, &observed, &queued))?;
         let queue = move |write: Box<dyn Write>| {
             if let Err(unsent) = writes.send(write) {
                 unsent.0.complete(Err(panicked().into()));
             }
         };
-        Ok(Writer { queue: Some(Box::new(queue)), thread: Some(thread), health })
+        Ok(Writer { queue: Box::new(queue), _thread: Some(thread), health })
     }
 
     pub fn submit(&self, write: impl Write + 'static) {
-        if let Some(queue) = &self.queue {
-            queue(Box::new(write));
-        }
+        (self.queue)(Box::new(write));
     }
 
     pub fn health(&self) -> &DiskHealth {
         &self.health
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        self.queue = None;
-        if let Some(thread) = self.thread.take() {
-            // The panic hook has reported any panic.
-            let _ = thread.join();
-        }
     }
 }
 
