@@ -80,18 +80,11 @@ pub struct Answer {
 }
 
 impl Answer {
-    fn of(
-        taken: Result<(), Failure>,
-        mut answered: oneshot::Receiver<Result<Bytes, Failure>>,
-        if_stopped: fn(String) -> Failure,
-    ) -> Self {
-        if let Err(failure) = taken {
-            let answer;
-            (answer, answered) = oneshot::channel();
-            // Cannot fail: the receiver is still in scope.
-            let _ = answer.send(Err(failure));
-        }
-        Answer { answered, if_stopped }
+    fn failed(failure: Failure) -> Self {
+        let (answer, answered) = oneshot::channel();
+        // Cannot fail: the receiver is still in scope.
+        let _ = answer.send(Err(failure));
+        Answer { answered, if_stopped: Failure::Unavailable }
     }
 }
 
@@ -226,12 +219,12 @@ impl GroupHandle {
     /// Replicates a control entry, which `check` refuses from clients.
     #[doc(hidden)]
     pub fn execute_unchecked(&self, command: Bytes) -> Answer {
-        let (answer, answered) = oneshot::channel();
         if agora_sabotage::refuses_writes() {
-            return Answer::of(Err(Failure::overloaded()), answered, Failure::OutcomeUnknown);
+            return Answer::failed(Failure::overloaded());
         }
-        let taken = self.commands.try_send(Command { command, answer }).map_err(refused);
-        Answer::of(taken, answered, Failure::OutcomeUnknown)
+        let (answer, answered) = oneshot::channel();
+        let taken = self.commands.try_send(Command { command, answer });
+        taken.map_or_else(refused, |()| Answer { answered, if_stopped: Failure::OutcomeUnknown })
     }
 
     /// Submits a command at once. The future yields the state machine's response when the command is durable
@@ -239,11 +232,7 @@ impl GroupHandle {
     pub fn execute(&self, command: Bytes) -> Answer {
         match (self.check)(&command) {
             Ok(()) => self.execute_unchecked(command),
-            Err(malformed) => Answer::of(
-                Err(Failure::Malformed(malformed.0)),
-                oneshot::channel().1,
-                Failure::OutcomeUnknown,
-            ),
+            Err(malformed) => Answer::failed(Failure::Malformed(malformed.0)),
         }
     }
 
@@ -251,8 +240,8 @@ impl GroupHandle {
     /// [`Failure`] it may be repeated elsewhere.
     pub fn query(&self, query: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
-        let taken = self.queries.try_send(Query { query, answer }).map_err(refused);
-        Answer::of(taken, answered, Failure::Unavailable)
+        let taken = self.queries.try_send(Query { query, answer });
+        taken.map_or_else(refused, |()| Answer { answered, if_stopped: Failure::Unavailable })
     }
 
     /// The latest published status.
@@ -288,11 +277,11 @@ impl GroupHandle {
     }
 }
 
-fn refused<T>(error: mpsc::error::TrySendError<T>) -> Failure {
-    match error {
+fn refused<T>(error: mpsc::error::TrySendError<T>) -> Answer {
+    Answer::failed(match error {
         mpsc::error::TrySendError::Full(_) => Failure::overloaded(),
         mpsc::error::TrySendError::Closed(_) => Failure::Unavailable("this node is stopping".into()),
-    }
+    })
 }
 
 #[cfg(test)]

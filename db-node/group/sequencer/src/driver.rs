@@ -290,8 +290,7 @@ impl Driver {
             return;
         }
         if self.is_removed {
-            let responders = queries.into_iter().map(|query| query.answer).collect();
-            return fail_all(responders, &Failure::Unavailable(REMOVED.into()));
+            return fail_queries(queries, &Failure::Unavailable(REMOVED.into()));
         }
         self.read_pacer.started(self.pacing.gap);
         self.last_read += 1;
@@ -339,8 +338,7 @@ impl Driver {
                 Output::ProposalRefused { proposal, why } => self.pending.refused(proposal, &failure(why)),
                 Output::ReadReady { read, slot } => self.answer_queries(read, slot)?,
                 Output::ReadRefused { read, why } => {
-                    let queries = self.reads.remove(&read).unwrap_or_default();
-                    fail_all(queries.into_iter().map(|query| query.answer).collect(), &failure(why));
+                    fail_queries(self.reads.remove(&read).unwrap_or_default(), &failure(why));
                 }
                 Output::Incarnation(incarnation) => {
                     tracing::info!(incarnation = incarnation.0, "this node joined its group as a voter");
@@ -374,8 +372,7 @@ impl Driver {
         match self.sinks.readers.try_send(job) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(job)) => {
-                let responders = job.queries.into_iter().map(|query| query.answer).collect();
-                fail_all(responders, &failure(Refused::Overloaded));
+                fail_queries(job.queries, &failure(Refused::Overloaded));
                 Ok(())
             }
             Err(mpsc::error::TrySendError::Closed(_)) => Err(WorkerExited),
@@ -385,13 +382,14 @@ impl Driver {
     /// Fails all queued and in-flight calls.
     fn abandon(mut self) {
         let stopping = Failure::Unavailable("this node is stopping".into());
-        fail_all(self.inputs.commands.close(), &stopping);
-        fail_all(self.inputs.queries.close(), &stopping);
-        for queries in self.reads.into_values() {
-            fail_all(queries.into_iter().map(|query| query.answer).collect(), &stopping);
-        }
+        fail_all(self.inputs.commands.close().map(|command| command.answer).collect(), &stopping);
+        fail_queries(self.inputs.queries.close().chain(self.reads.into_values().flatten()), &stopping);
         self.pending.abandon("this node is stopping");
     }
+}
+
+fn fail_queries(queries: impl IntoIterator<Item = Query>, failure: &Failure) {
+    fail_all(queries.into_iter().map(|query| query.answer).collect(), failure);
 }
 
 fn failure(why: Refused) -> Failure {

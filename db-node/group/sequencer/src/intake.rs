@@ -12,18 +12,21 @@ const COMMAND_BYTES: usize = 512 << 10;
 /// Queries that share one read.
 const QUERIES: usize = 4096;
 
-pub(crate) struct Commands {
-    queue: mpsc::Receiver<Command>,
+pub(crate) type Commands = Intake<Command>;
+pub(crate) type Queries = Intake<Query>;
+
+pub(crate) struct Intake<T> {
+    queue: mpsc::Receiver<T>,
     /// Received from the queue, but not yet taken.
-    next: Option<Command>,
+    next: Option<T>,
 }
 
-impl Commands {
-    pub(crate) fn new(queue: mpsc::Receiver<Command>) -> Self {
-        Commands { queue, next: None }
+impl<T> Intake<T> {
+    pub(crate) fn new(queue: mpsc::Receiver<T>) -> Self {
+        Intake { queue, next: None }
     }
 
-    /// Waits for a command, forever if the queue is closed. Cancel safe.
+    /// Waits for a call, forever if the queue is closed. Cancel safe.
     pub(crate) async fn wait(&mut self) {
         if self.next.is_none() {
             self.next = self.queue.recv().await;
@@ -33,11 +36,23 @@ impl Commands {
         }
     }
 
+    fn pop(&mut self) -> Option<T> {
+        self.next.take().or_else(|| self.queue.try_recv().ok())
+    }
+
+    /// Closes the queue and returns all remaining calls.
+    pub(crate) fn close(&mut self) -> impl Iterator<Item = T> {
+        self.queue.close();
+        std::iter::from_fn(|| self.pop())
+    }
+}
+
+impl Commands {
     /// Takes the next batch and its responders, skipping commands whose clients gave up.
     pub(crate) fn take(&mut self) -> (Vec<Bytes>, Responders) {
         let (mut commands, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
         while commands.len() < COMMANDS
-            && let Some(Command { command, answer }) = self.next.take().or_else(|| self.queue.try_recv().ok())
+            && let Some(Command { command, answer }) = self.pop()
         {
             if answer.is_closed() {
                 continue;
@@ -52,59 +67,20 @@ impl Commands {
         }
         (commands, responders)
     }
-
-    /// Closes the queue and returns all remaining responders.
-    pub(crate) fn close(&mut self) -> Responders {
-        self.queue.close();
-        let mut left: Responders = self.next.take().map(|command| command.answer).into_iter().collect();
-        while let Ok(command) = self.queue.try_recv() {
-            left.push(command.answer);
-        }
-        left
-    }
-}
-
-pub(crate) struct Queries {
-    queue: mpsc::Receiver<Query>,
-    next: Option<Query>,
 }
 
 impl Queries {
-    pub(crate) fn new(queue: mpsc::Receiver<Query>) -> Self {
-        Queries { queue, next: None }
-    }
-
-    /// As [`Commands::wait`].
-    pub(crate) async fn wait(&mut self) {
-        if self.next.is_none() {
-            self.next = self.queue.recv().await;
-        }
-        if self.next.is_none() {
-            std::future::pending::<()>().await;
-        }
-    }
-
     /// As [`Commands::take`].
     pub(crate) fn take(&mut self) -> Vec<Query> {
         let mut queries = Vec::new();
         while queries.len() < QUERIES
-            && let Some(query) = self.next.take().or_else(|| self.queue.try_recv().ok())
+            && let Some(query) = self.pop()
         {
             if !query.answer.is_closed() {
                 queries.push(query);
             }
         }
         queries
-    }
-
-    /// As [`Commands::close`].
-    pub(crate) fn close(&mut self) -> Responders {
-        self.queue.close();
-        let mut left: Responders = self.next.take().map(|query| query.answer).into_iter().collect();
-        while let Ok(query) = self.queue.try_recv() {
-            left.push(query.answer);
-        }
-        left
     }
 }
 

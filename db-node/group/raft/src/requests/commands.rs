@@ -60,20 +60,16 @@ impl Load {
         Load { batches: 1, commands: batch.len(), bytes }
     }
 
-    fn add(&mut self, Load { batches, commands, bytes }: Load) {
-        *self = Load {
-            batches: self.batches + batches,
-            commands: self.commands + commands,
-            bytes: self.bytes + bytes,
-        };
+    fn add(&mut self, other: Load) {
+        self.batches += other.batches;
+        self.commands += other.commands;
+        self.bytes += other.bytes;
     }
 
-    fn remove(&mut self, Load { batches, commands, bytes }: Load) {
-        *self = Load {
-            batches: self.batches - batches,
-            commands: self.commands - commands,
-            bytes: self.bytes - bytes,
-        };
+    fn remove(&mut self, other: Load) {
+        self.batches -= other.batches;
+        self.commands -= other.commands;
+        self.bytes -= other.bytes;
     }
 
     /// Whether one more batch may be in flight beside these.
@@ -107,7 +103,7 @@ pub(crate) async fn run(
             waiting.push_back(Waiting { command, deadline: Instant::now() + DEADLINE });
         }
         if view.is_removed() {
-            fail_all(std::mem::take(&mut waiting), REMOVED);
+            fail_all(waiting.drain(..), &Failure::Unavailable(REMOVED.into()));
             if !open && in_flight.batches == 0 {
                 return;
             }
@@ -150,7 +146,7 @@ pub(crate) async fn run(
             },
             changed = leader_changes.changed(), if !waiting.is_empty() => {
                 if changed.is_err() {
-                    return fail_all(waiting, "the node is stopping");
+                    return fail_all(waiting, &Failure::Unavailable("the node is stopping".into()));
                 }
                 pause_until = Instant::now();
             },
@@ -161,21 +157,17 @@ pub(crate) async fn run(
 
 fn expire(waiting: &mut VecDeque<Waiting>, has_leader: bool) {
     let now = Instant::now();
-    while waiting.front().is_some_and(|first| first.deadline <= now) {
-        if let Some(expired) = waiting.pop_front() {
-            let why = if has_leader {
-                "the group is accepting commands too slowly"
-            } else {
-                "the group has no leader"
-            };
-            answer(expired, Err(Failure::Unavailable(why.into())));
-        }
+    let expired = waiting.iter().take_while(|one| one.deadline <= now).count();
+    if expired > 0 {
+        let why =
+            if has_leader { "the group is accepting commands too slowly" } else { "the group has no leader" };
+        fail_all(waiting.drain(..expired), &Failure::Unavailable(why.into()));
     }
 }
 
-fn fail_all(waiting: VecDeque<Waiting>, why: &str) {
+fn fail_all(waiting: impl IntoIterator<Item = Waiting>, failure: &Failure) {
     for one in waiting {
-        answer(one, Err(Failure::Unavailable(why.into())));
+        answer(one, Err(failure.clone()));
     }
 }
 
@@ -219,21 +211,13 @@ async fn replicate(view: &View, proposer: &Proposer, leader: NodeId, batch: Vec<
             }
         }
         Proposed::NotLeader => return batch,
-        Proposed::Overloaded => {
-            for one in batch {
-                answer(one, Err(Failure::overloaded()));
-            }
+        Proposed::Overloaded => fail_all(batch, &Failure::overloaded()),
+        Proposed::Applied(_) => {
+            fail_all(batch, &Failure::OutcomeUnknown("the leader's reply does not match the request".into()));
         }
-        Proposed::Applied(_) => unknown(batch, "the leader's reply does not match the request"),
-        Proposed::Unknown(why) => unknown(batch, &why),
+        Proposed::Unknown(why) => fail_all(batch, &Failure::OutcomeUnknown(why)),
     }
     Vec::new()
-}
-
-fn unknown(batch: Vec<Waiting>, why: &str) {
-    for one in batch {
-        answer(one, Err(Failure::OutcomeUnknown(why.into())));
-    }
 }
 
 async fn forward(view: &View, leader: NodeId, commands: Vec<Bytes>) -> Proposed {
