@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::internal::Protocol;
 use agora_group::{Failure, GroupHandle, RaftMember, catch_history_failure};
 use agora_ledger::{Total, Totals, call, snapshot};
 use agora_machine::CLUSTER_VERSION;
@@ -142,10 +141,7 @@ impl LedgerHandle {
 
     /// The voters and learners, as this member knows them.
     pub fn members(&self) -> Vec<RaftMember> {
-        match self.group.published_status().protocol {
-            Some(Protocol::Raft { members, .. }) => members,
-            _ => Vec::new(),
-        }
+        self.group.members().members
     }
 
     /// A new or restored group takes calls a moment before its members' reports raise the cluster version.

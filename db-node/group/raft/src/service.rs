@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use agora_group_replica::peer::{Handler, NodeId};
+use agora_group_replica::snapshot::encode_reply;
 use agora_proto::raft as pb;
 use agora_proto::raft::forward_reply::Outcome;
 use agora_proto::raft::raft_reply::Body as Reply;
@@ -48,7 +49,7 @@ impl Handler for Service {
             let request = pb::RaftRequest::decode(payload).map_err(|error| error.to_string())?;
             let reply = pb::RaftReply { body: Some(self.handle(from, request).await?) };
             Ok(match reply.body {
-                Some(Reply::Snapshot(_)) => agora_group_replica::snapshot::encode_reply(&reply),
+                Some(Reply::Snapshot(_)) => encode_reply(&reply),
                 _ => reply.encode_to_vec().into(),
             })
         })

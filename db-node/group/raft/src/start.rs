@@ -28,7 +28,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::config;
 use crate::election::timer::ElectionTimer;
-use crate::election::transfer::transfer_leadership;
 use crate::group_id::SameGroup;
 use crate::log::change::{PURGED, position};
 use crate::log::store::{LogStore, read_from_disk};
@@ -100,7 +99,6 @@ pub struct Running {
     alarm: Alarm,
     /// The data directory, for error messages.
     data: String,
-    transfer: Transfer,
     roster: Roster,
     closing: CancellationToken,
     stop: CancellationToken,
@@ -108,12 +106,6 @@ pub struct Running {
     tasks: TaskTracker,
     compacting: Arc<Mutex<()>>,
     sync: Box<dyn FnOnce() -> Result<(), ReplicaError> + Send + Sync>,
-}
-
-/// The arguments of a leadership transfer.
-struct Transfer {
-    view: View,
-    proposer: Proposer,
 }
 
 impl std::fmt::Debug for Running {
@@ -151,9 +143,7 @@ impl Running {
 
     /// Transfers leadership if this node leads. Commands pause for a few milliseconds.
     pub async fn hand_over(&self) {
-        let Transfer { view, proposer } = &self.transfer;
-        let transferred = transfer_leadership(view, proposer);
-        if timeout(GRACE, transferred).await.is_err() {
+        if timeout(GRACE, self.roster.transfer_leadership()).await.is_err() {
             tracing::warn!("can't transfer leadership: requests in flight did not finish");
         }
     }
@@ -170,8 +160,8 @@ impl Running {
         if timeout(GRACE, self.callers.wait()).await.is_err() {
             tracing::warn!("stopping with commands or queries in flight");
         }
-        let Running { raft, transfer, roster, stop, tasks, sync, .. } = self;
-        drop((transfer, roster));
+        let Running { raft, roster, stop, tasks, sync, .. } = self;
+        drop(roster);
         shut_down(&raft, &stop, &tasks).await;
         runtime::blocking(sync).await.unwrap_or(Ok(()))
     }
@@ -410,7 +400,6 @@ async fn assemble(
         snapshots: snapshots.sink.clone(),
     };
     background.spawn(maintenance.run());
-    let transfer = Transfer { view: view.clone(), proposer: proposer.clone() };
     let callers = TaskTracker::new();
     let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());
@@ -434,24 +423,10 @@ async fn assemble(
     let alarm = replica.alarm();
     let sync = Box::new(move || replica.sync().map(drop));
     let Background { stop, tasks } = background;
-    Ok((
-        handle,
-        service,
-        Running {
-            raft,
-            status,
-            alarm,
-            data: path,
-            transfer,
-            roster,
-            closing,
-            stop,
-            callers,
-            tasks,
-            compacting: Arc::default(),
-            sync,
-        },
-    ))
+    let (data, compacting) = (path, Arc::default());
+    let running =
+        Running { raft, status, alarm, data, roster, closing, stop, callers, tasks, compacting, sync };
+    Ok((handle, service, running))
 }
 
 /// The tasks of a member, which end when it stops.

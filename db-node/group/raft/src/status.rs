@@ -216,10 +216,6 @@ fn protocol(group: u64, metrics: &Metrics) -> Protocol {
 }
 
 fn members(membership: &Membership) -> Vec<RaftMember> {
-    nodes(membership)
-        .into_iter()
-        .map(|node| (node.seat, node))
-        .collect::<BTreeMap<_, _>>()
-        .into_values()
-        .collect()
+    let by_id: BTreeMap<_, _> = nodes(membership).into_iter().map(|node| (node.seat, node)).collect();
+    by_id.into_values().collect()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agora_group_replica::log_clock::LogClock;
 use agora_group_replica::peer::{Links, clock};
+use agora_group_replica::runtime::wall_clock_ms;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -160,11 +161,7 @@ impl View {
             self.metrics().membership_config.voter_ids().map(NodeId::member).collect();
         // During a disk replacement, two nodes share a member id.
         voters.dedup();
-        let wall_ms = clock::agreed_ms(
-            agora_group_replica::runtime::wall_clock_ms(),
-            self.links.clocks_ms(&voters),
-            voters.len(),
-        );
+        let wall_ms = clock::agreed_ms(wall_clock_ms(), self.links.clocks_ms(&voters), voters.len());
         self.clock.time_base().log_time_ms(wall_ms)
     }
 

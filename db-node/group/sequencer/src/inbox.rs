@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use agora_group_replica::peer::{Handler, NodeId};
+use agora_group_replica::snapshot::encode_reply;
 use agora_proto::broadcast as pb;
 use agora_proto::broadcast::call::Body;
 use bytes::Bytes;
@@ -45,9 +46,7 @@ impl Handler for Inbox {
             };
             match body {
                 Body::Retransmission(frame) => self.message(from, frame).await.map(|()| Bytes::new()),
-                Body::FetchChunk(fetch) => Ok(agora_group_replica::snapshot::encode_reply(
-                    &self.donor.chunk(member_id(from), fetch).await?,
-                )),
+                Body::FetchChunk(fetch) => Ok(encode_reply(&self.donor.chunk(member_id(from), fetch).await?)),
             }
         })
     }

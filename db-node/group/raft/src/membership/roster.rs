@@ -109,12 +109,16 @@ impl Roster {
         self.change_lock.lock().await
     }
 
+    pub(crate) async fn transfer_leadership(&self) {
+        transfer_leadership(&self.view, &self.proposer).await;
+    }
+
     /// Transfers leadership before this node is removed, unless it is backing off.
     pub(crate) async fn step_down(&self) {
         if !self.backoff.lock().is_due(Instant::now()) {
             return;
         }
-        transfer_leadership(&self.view, &self.proposer).await;
+        self.transfer_leadership().await;
         if !self.view.leads() {
             *self.backoff.lock() = Backoff::default();
         }

@@ -29,16 +29,14 @@ mod stream;
 mod timing;
 mod watchdog;
 
-pub use accept::Handler;
-pub use accept::PeerService;
+pub use accept::{Handler, PeerService};
 pub use connection::LinkError;
 pub use dial::{Dial, Lane, Packets, Replies, Tcp};
 pub use handshake::{Handshake, Hooks};
 pub use links::Links;
 pub use log_throttle::LogThrottle;
 pub use node_id::NodeId;
-pub use timing::Timing;
-pub use timing::{Pacing, Timers};
+pub use timing::{Pacing, Timers, Timing};
 
 /// How a member talks to its peers.
 #[derive(Clone, Debug, Default)]

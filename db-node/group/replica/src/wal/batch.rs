@@ -36,11 +36,7 @@ impl Batch {
             writes.push(write);
             next = if batch.bytes < BATCH_BYTES { more() } else { None };
         }
-        (batch.finish(), writes)
-    }
-
-    fn finish(self) -> LogBatch {
-        self.folded
+        (batch.folded, writes)
     }
 
     /// Sets a metadata value.
@@ -76,7 +72,7 @@ mod tests {
         (5..8).for_each(|position| batch.append(position, vec![1]));
         batch.truncate_after(5);
         batch.append(6, vec![2]);
-        let batch = batch.finish();
+        let batch = batch.folded;
         assert_eq!((batch.append, batch.truncate_after), (vec![(5, vec![1]), (6, vec![2])], Some(5)));
     }
 
@@ -87,7 +83,7 @@ mod tests {
             batch.set("base", vec![value]);
             batch.purge_upto(value.into());
         }
-        let batch = batch.finish();
+        let batch = batch.folded;
         assert_eq!((batch.meta, batch.purge_upto), (vec![("base", Some(vec![4]))], Some(4)));
     }
 }
