@@ -6,6 +6,7 @@ library that is closed to additions.
 """
 
 import argparse
+import gc
 import json
 import sys
 from collections.abc import Iterator
@@ -33,11 +34,20 @@ def kind(item: Item) -> str:
     return str(next(iter(item["inner"])))
 
 
+def load(path: Path) -> Item:
+    """Leaves out the impls that the compiler supplies, which are most of the file."""
+    crate: Item = json.loads(path.read_bytes())
+    for number, item in list(crate["index"].items()):
+        if (block := item["inner"].get("impl")) and (block["blanket_impl"] or block["is_synthetic"]):
+            del crate["index"][number]
+    return crate
+
+
 class Api:
     """The documented items of all libraries of one build, by path and kind."""
 
     def __init__(self, directory: Path) -> None:
-        crates = {path.stem: json.loads(path.read_bytes()) for path in sorted(directory.glob("*.json"))}
+        crates = {path.stem: load(path) for path in sorted(directory.glob("*.json"))}
         merged = merge(crates, next(iter(crates)))
         self.index: dict[int, Item] = merged["index"]
         self.definitions: dict[int, Item] = merged["paths"]
@@ -94,7 +104,7 @@ class Api:
         for item in self.documented(block["items"]):
             if not block["trait"]:
                 yield item["name"], item
-            elif kind(item) == "assoc_type" and not block["blanket_impl"]:
+            elif kind(item) == "assoc_type":
                 yield f"<{block['trait']['path'].split('::')[-1]}>::{item['name']}", item
 
     def signatures(self, shared: set[tuple[str, str]]) -> dict[tuple[str, str], object]:
@@ -127,6 +137,8 @@ def main() -> None:
     parser.add_argument("new", type=Path, help="that of the later one")
     parser.add_argument("--allow-new", action="store_true", help="let every library offer new items")
     args = parser.parse_args()
+    # JSON has no cycles, and searching millions of objects for them would take most of the time.
+    gc.disable()
     old, new = Api(args.old), Api(args.new)
     shared = old.items.keys() & new.items.keys()
     before, after = old.signatures(shared), new.signatures(shared)

@@ -6,6 +6,7 @@ the other crates look like private modules, so only their re-exported items are 
 """
 
 import argparse
+import gc
 import json
 import sys
 from collections.abc import Callable, Hashable, Iterator
@@ -87,6 +88,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("library", type=Path, help="the library's rustdoc JSON")
     path = parser.parse_args().library
+    # JSON has no cycles, and searching millions of objects for them would take most of the time.
+    gc.disable()
     crates = load(path, {})
     sys.stdout.write(json.dumps(merge(crates, path.stem) if len(crates) > 1 else crates[path.stem]))
 
