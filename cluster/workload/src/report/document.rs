@@ -151,7 +151,14 @@ impl Render for Table {
     fn render(&self) -> Markup {
         let cell = |at: (usize, usize), text: &str| {
             let has = |tone| self.tones.get(&at) == Some(&tone);
-            html! { td.text[self.is_text(at.1)].good[has(Tone::Good)].bad[has(Tone::Bad)] { (text) } }
+            // A table with many columns fits the page only if a cell's further figures go below its first.
+            let second = text.find(" / ").filter(|_| !self.is_text(at.1));
+            let (first, further) = text.split_at(second.unwrap_or(text.len()));
+            html! {
+                td.text[self.is_text(at.1)].good[has(Tone::Good)].bad[has(Tone::Bad)] {
+                    (first) @if second.is_some() { span.further { (further) } }
+                }
+            }
         };
         html! {
             div.scroll {
@@ -192,6 +199,13 @@ mod tests {
         let wrapped = narrow(ContentArrangement::Dynamic);
         assert!(wrapped.contains("customer") && wrapped.contains("1234567"), "{wrapped}");
         assert!(!wrapped.contains("customer nodes"), "{wrapped}");
+    }
+
+    #[test]
+    fn a_page_can_break_a_cell_after_its_first_figure() {
+        let html =
+            Table::new(&["name", "ms"], [vec!["a / b".into(), "1 / 2 / 3".into()]]).render().into_string();
+        assert!(html.contains(">a / b<") && html.contains(r#">1<span class="further"> / 2 / 3<"#), "{html}");
     }
 
     #[test]

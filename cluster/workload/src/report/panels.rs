@@ -122,7 +122,7 @@ impl Panel {
     fn draw(&self, area: &Area, left: u32) -> Result<String> {
         area.draw_text(&self.title, &text(13), (left as i32, 8))?;
         let warning = text(12).color(&ALARM).pos(Pos::new(HPos::Right, VPos::Top));
-        area.draw_text(&self.warning, &warning, (area.dim_in_pixel().0 as i32 - 2, 9))?;
+        area.draw_text(&self.warning, &warning, (area.dim_in_pixel().0 as i32 - RIGHT as i32, 9))?;
         let mut plot = ChartBuilder::on(area)
             .margin_top(TOP)
             .margin_right(RIGHT)
@@ -131,6 +131,8 @@ impl Panel {
             .build_cartesian_2d(self.x.clone(), self.y.clone())?;
         let (x_label, y_label) = (|at: &f64| self.x.label(*at), |at: &f64| self.y.label(*at));
         let mut mesh = axes(&mut plot);
+        // By default ticks shrink with the panel, until the labels touch the axis.
+        mesh.set_all_tick_mark_size(4);
         if self.y.scale == Scale::Rows {
             mesh.disable_y_mesh();
         }
