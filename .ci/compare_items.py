@@ -83,7 +83,9 @@ class Api:
                 parts = fields["fields"] if isinstance(fields, dict) else fields
             yield from ((item["name"], item) for item in self.documented(parts))
             for block in self.documented(inner.get("impls", [])):
-                yield from self.implemented(block["inner"]["impl"])
+                # The list also has impls for other types that merely mention this one.
+                if block["inner"]["impl"]["for"].get("resolved_path", {}).get("id") == parent["id"]:
+                    yield from self.implemented(block["inner"]["impl"])
 
     def exports(self, ids: list[int]) -> Iterator[tuple[str, Item]]:
         globs = []

@@ -64,7 +64,7 @@ def merge(crates: dict[str, Crate], library: str) -> Crate:
     def new_id(name: str, old: int) -> int:
         summary, key = crates[name]["paths"].get(str(old)), (name, old)
         if summary and summary["crate_id"] != LOCAL_CRATE:
-            key = definitions.get((summary["kind"], *summary["path"]), key)
+            key = definitions.setdefault((summary["kind"], *summary["path"]), key)
         return ids.setdefault(key, len(ids))
 
     root = new_id(library, crates[library]["root"])
