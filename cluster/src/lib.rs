@@ -11,10 +11,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub use agora_admin::addresses::{STANDARD_BASE, standard};
+#[allow(clippy::disallowed_types)]
 pub use agora_admin::{
     Alias, Checksums, ClusterError, ClusterStatus, Condition, Endpoints, Ports, ProcessStatus, Taken,
     Verdict, compare,
 };
+#[allow(clippy::disallowed_types)]
 pub use agora_launcher::{
     Cluster, ControlError, ControlServer, Cores, Exit, GRACE, Life, Moved, READY_WITHIN, Removed,
     RunningCluster, StartOptions, Wanted, serve_control,

@@ -26,6 +26,7 @@ mod verify;
 
 pub use alias::Alias;
 pub use checkup::{Checkup, group_remarks};
+#[allow(clippy::disallowed_types)]
 pub use compat::{
     ClusterStatus, NewNode, ProcessStatus, compare, discover, lost_quorum, new_node, waits_for_database,
     with_recorded_changes, without_node, write_file,

@@ -30,6 +30,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 pub use backend::{Finding, Launcher, Life, Signal};
+#[allow(clippy::disallowed_types)]
 pub use compat::{Observer, Target};
 pub use load::CUSTOMERS_MAX;
 

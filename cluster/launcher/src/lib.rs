@@ -23,6 +23,7 @@ mod status;
 mod supervisor;
 
 pub use cluster::{Cluster, GRACE};
+#[allow(clippy::disallowed_types)]
 pub use compat::{Response, StartOptions, call, fetch_status};
 pub use control::Request;
 pub use control::client::{ControlError, stop};

@@ -13,6 +13,7 @@ pub mod timeline;
 
 /// A write that shows whether one database commits, whatever the rest of the cluster does.
 pub mod canary {
+    #[allow(clippy::disallowed_types)]
     pub use crate::compat::{Canary, connect};
 }
 

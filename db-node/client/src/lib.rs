@@ -35,6 +35,7 @@ mod schema;
 
 pub use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply, status_reply};
 pub use attempts::CallError;
+#[allow(clippy::disallowed_types)]
 pub use compat::{Customer, Product};
 pub use database::Database;
 pub use options::Options;

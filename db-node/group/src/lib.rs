@@ -13,6 +13,7 @@ mod member;
 mod simulation;
 
 #[doc(inline)]
+#[allow(clippy::disallowed_types)]
 pub use agora_group_replica::{
     compat::{GroupStatus, MovedMember, Protocol},
     diagnostics::{Diagnostics, Era},

@@ -22,6 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use accept::{Accepted, Acceptor, Caller};
 pub use certificate::CertRole;
+#[allow(clippy::disallowed_types)]
 pub use compat::{Address, endpoint, listen, serde_address};
 pub use credentials::{Credentials, PemFiles, TlsError};
 pub use dial::{Dialer, is_tls_refusal};

@@ -14,6 +14,7 @@ mod server;
 mod shutdown;
 
 pub use bounded_read::{read_text, read_text_file};
+#[allow(clippy::disallowed_types)]
 pub use compat::{ClusterFile, Endpoint, Financial, Seats, can_be_found_at, standard_cluster};
 pub use config::{
     Accounts, Admission, ClusterFileError, DATABASE_NODES_MAX, Http, Links, Log, LogStore, Network, Role,

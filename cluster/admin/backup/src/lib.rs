@@ -26,6 +26,7 @@ mod transfer;
 pub use archive::{Archive, Section};
 pub use audit::{Audit, Mismatch, MismatchKind};
 pub use books::Books;
+#[allow(clippy::disallowed_types)]
 pub use compat::{LedgerSchema, backup, backup_to_stream, restore, snapshot};
 pub use export::{Format, Table, export};
 pub use rebuild::Rebuilt;
