@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-const CURRENT: [&str; 11] = [
+const CURRENT: [&str; 13] = [
     "common",
     "customer",
     "product",
@@ -14,6 +14,8 @@ const CURRENT: [&str; 11] = [
     "system",
     "admin",
     "peer",
+    "alarm",
+    "shop",
 ];
 /// Retired packages that repeat a part of a database's messages. gRPC reflection still knows them.
 const TWINS: [&str; 3] = ["customer_extension", "orders", "product_extension"];
@@ -52,11 +54,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::Batching");
     for &(package, name) in field_types.keys() {
         let (path, is_twin) = (format!(".agora.v1.{package}.{name}"), TWINS.contains(&package));
-        let is_database = ["customer", "product", "ledger"].contains(&package);
+        let may_grow = ["customer", "product", "ledger", "alarm", "shop"].contains(&package);
         if is_twin && !ENVELOPES.contains(&name) {
             // `compat` re-exports the current type under this name.
             builder = builder.extern_path(path, format!("crate::{package}::{name}"));
-        } else if is_twin || is_database && !exhaustive.contains(&(package, name)) {
+        } else if is_twin || may_grow && !exhaustive.contains(&(package, name)) {
             builder = builder.type_attribute(path, "#[non_exhaustive]");
         }
     }

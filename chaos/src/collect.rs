@@ -19,7 +19,6 @@ use agora_process::{Role, Tls};
 use agora_proto::v1::customer::query::Body;
 use agora_proto::v1::customer::{self, GetUnfinished};
 use agora_proto::v1::product::{GetTotals, Query, query, response};
-use agora_workload::internal::connect;
 use anyhow::{Context, bail};
 use futures::future::join_all;
 use serde::Deserialize;
@@ -77,7 +76,7 @@ pub struct Collector {
 impl Collector {
     /// `converge_within` limits the wait for replicas to reach one position.
     pub fn new(cluster: Subject, converge_within: Duration) -> anyhow::Result<Self> {
-        let (customer, product) = (connect(&cluster.config())?, connect(&cluster.config())?);
+        let (customer, product) = (cluster.database(Role::Customer)?, cluster.database(Role::Product)?);
         Ok(Collector { cluster, customer, product, converge_within })
     }
 

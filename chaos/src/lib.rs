@@ -6,7 +6,7 @@
 //! Invariants:
 //! - The checkers ([`agora_checker`]) read only the history and the final state.
 //! - The workload and the faults know nothing of each other.
-//! - Faults never exceed what the cluster guarantees to survive.
+//! - Faults never exceed what the cluster guarantees to survive, and a mishap leaves the means to repair it.
 
 /// Like `println!`, but survives a closed pipe or terminal, because the cluster must still be stopped.
 macro_rules! say {

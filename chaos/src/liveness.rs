@@ -7,32 +7,40 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_admin::{Access, tier_name};
 use agora_checker::check::Check;
-use agora_checker::history::{Action, Event, Recorder};
+use agora_checker::history::{Action, Answer, Event, Recorder};
+use agora_frontends::payment::{PaymentClient, PaymentTimeouts};
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
 use agora_workload::gaps::Gaps;
-use agora_workload::internal::{Canary, connect};
+use agora_workload::internal::Canary;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::faults::{Bar, Fault};
 use crate::report::{is_customer_write, is_product_write};
+use crate::subject::Subject;
 
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
 /// Clients that think for longer may pause their writes by chance.
 pub(crate) const THINK_TIME_MAX: Duration = Duration::from_millis(500);
+const REFUSALS_BEFORE_PAYMENT: [&str; 4] =
+    ["cart_empty", "insufficient_stock", "item_not_found", "purchase_conflict"];
 
 /// When writes of one kind were acknowledged, and which tiers they need.
 pub(crate) struct Writes {
     what: String,
     needs: Vec<Role>,
     successes: Vec<u64>,
+    /// When each was in flight, for writes so rare that they may pause by chance.
+    attempts: Option<Vec<Range<u64>>>,
 }
 
 impl Writes {
-    pub fn direct(database: Role, successes: Vec<u64>) -> Self {
-        Writes { what: format!("the {database} database"), needs: vec![database], successes }
+    pub fn direct(group: Role, successes: Vec<u64>) -> Self {
+        Writes { what: format!("the {}", tier_name(group)), needs: vec![group], successes, attempts: None }
     }
 
     /// Through a frontend, a write to either database may need the other one too.
@@ -43,30 +51,67 @@ impl Writes {
                 what: format!("the {database} database, through the frontends,"),
                 needs: vec![Role::Customer, Role::Product, Role::Buyer, Role::Seller],
                 successes: done.filter_map(|event| event.end_ns).collect(),
+                attempts: None,
             }
         };
         [of(Role::Customer, is_customer_write), of(Role::Product, is_product_write)]
     }
+
+    /// A payment progresses if it is approved or declined. A purchase that is refused before it pays does not count.
+    pub fn of_purchases(history: &[Event]) -> Self {
+        let (mut successes, mut attempts) = (Vec::new(), Vec::new());
+        for event in history.iter().filter(|event| matches!(event.action, Action::MakePurchase(_))) {
+            match &event.answer {
+                Answer::Refused { code } if REFUSALS_BEFORE_PAYMENT.contains(&code.as_str()) => continue,
+                Answer::Refused { code } if code == "payment_declined" => successes.extend(event.end_ns),
+                _ => successes.extend(event.end_ns.filter(|_| event.is_ok())),
+            }
+            attempts.push(event.start_ns..event.end_ns.unwrap_or(u64::MAX));
+        }
+        let what = "the financial service, through the frontends,".into();
+        Writes {
+            what,
+            needs: [&Role::GROUPS[..], &[Role::Buyer]].concat(),
+            successes,
+            attempts: Some(attempts),
+        }
+    }
+
+    /// The part of a gap from its first attempt to its last. The search is spared for gaps too short to matter.
+    fn attempted(&self, from: u64, to: u64) -> (u64, u64) {
+        let is_long = Duration::from_nanos(to - from) >= STALL_MAX / 10;
+        let Some(attempts) = self.attempts.as_ref().filter(|_| is_long) else { return (from, to) };
+        let during = attempts.iter().filter(|attempt| attempt.start < to && from < attempt.end);
+        let clipped = during.map(|attempt| (attempt.start.max(from), attempt.end.min(to)));
+        clipped.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1))).unwrap_or((to, to))
+    }
 }
 
-/// An open loop, so that one lost write does not look like a stall. At most 40 are in flight for each database.
+/// An open loop, so that one lost write does not look like a stall. About 40 can be in flight for each group.
 const WRITE_EVERY: Duration = Duration::from_millis(250);
 
 type Successes = Arc<Mutex<Vec<u64>>>;
 
-/// Canary writes to each database, past the frontends and the link proxies.
+/// Starts one write, which yields whether it was acknowledged.
+type Writer = Box<dyn FnMut() -> BoxFuture<'static, bool> + Send>;
+
+/// Canary writes to each group, past the frontends and the link proxies.
 pub(crate) struct Canaries {
     successes: Vec<(Role, Successes)>,
     tasks: JoinSet<()>,
 }
 
 impl Canaries {
-    pub fn start(config: &ClusterConfig, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
+    pub fn start(cluster: &Subject, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
         let mut canaries = Canaries { successes: Vec::new(), tasks: JoinSet::new() };
-        let (customer, product) = (Canary::Customer(connect(config)?), Canary::Product(connect(config)?));
-        for (role, canary) in [(Role::Customer, customer), (Role::Product, product)] {
+        for role in Role::GROUPS {
+            let writer = match role {
+                Role::Customer => database_writer(Canary::Customer(cluster.database(role)?)),
+                Role::Product => database_writer(Canary::Product(cluster.database(role)?)),
+                _ => ledger_writer(cluster.clone())?,
+            };
             let successes = Successes::default();
-            canaries.tasks.spawn(write(canary, Arc::clone(recorder), Arc::clone(&successes)));
+            canaries.tasks.spawn(write(writer, Arc::clone(recorder), Arc::clone(&successes)));
             canaries.successes.push((role, successes));
         }
         Ok(canaries)
@@ -77,12 +122,38 @@ impl Canaries {
     }
 }
 
-async fn write(canary: Canary, recorder: Arc<Recorder>, successes: Successes) {
+fn database_writer(canary: Canary) -> Writer {
+    Box::new(move || {
+        let canary = canary.clone();
+        Box::pin(async move { canary.write(Instant::now() + STALL_MAX).await.is_ok() })
+    })
+}
+
+/// Voids the same unpaid transaction over and over, which goes through the log and moves no money.
+fn ledger_writer(cluster: Subject) -> anyhow::Result<Writer> {
+    let mut known = cluster.config();
+    let dialer = Access::for_cluster(&known)?.dialer(Role::Financial);
+    let timeouts = PaymentTimeouts { request: STALL_MAX, ..PaymentTimeouts::default() };
+    let mut client = PaymentClient::for_config(&known, timeouts, &dialer)?;
+    Ok(Box::new(move || {
+        // The plan `membership` may replace every member that the client knows.
+        let config = cluster.config();
+        if config.financial != known.financial
+            && let Ok(newer) = PaymentClient::for_config(&config, timeouts, &dialer)
+        {
+            (known, client) = (config, newer);
+        }
+        let client = client.clone();
+        Box::pin(async move { client.void("chaos-canary").await.is_ok() })
+    }))
+}
+
+async fn write(mut writer: Writer, recorder: Arc<Recorder>, successes: Successes) {
     let mut in_flight = JoinSet::new();
     loop {
-        let (canary, recorder, successes) = (canary.clone(), Arc::clone(&recorder), Arc::clone(&successes));
+        let (write, recorder, successes) = (writer(), Arc::clone(&recorder), Arc::clone(&successes));
         in_flight.spawn(async move {
-            if canary.write(Instant::now() + STALL_MAX).await.is_ok() {
+            if write.await {
                 successes.lock().push(recorder.now_ns());
             }
         });
@@ -94,11 +165,11 @@ async fn write(canary: Canary, recorder: Arc<Recorder>, successes: Successes) {
 pub(crate) fn check(config: &ClusterConfig, writes: &[Writes], bars: &[Bar], run: Range<u64>) -> Check {
     let (mut examined, mut wrong, mut longest) = (0, Vec::new(), 0);
     let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();
-    for Writes { what, needs, successes } in writes {
+    for kind @ Writes { what, needs, successes, .. } in writes {
         let gaps = Gaps::new(successes.iter().copied(), run.start, run.end);
         for span in connected(config, needs, bars, &run) {
             for (_, gap) in gaps.overlapping(span.start, span.end) {
-                let (from, to) = (gap.from.max(span.start), gap.to.min(span.end));
+                let (from, to) = kind.attempted(gap.from.max(span.start), gap.to.min(span.end));
                 examined += 1;
                 longest = longest.max(to - from);
                 if Duration::from_nanos(to - from) >= STALL_MAX {
@@ -123,13 +194,13 @@ fn hit_until(bar: &Bar) -> u64 {
     }
 }
 
-/// The spans in which faults spare a majority of each of these databases, and one of each of these frontends.
+/// The spans in which faults spare a majority of each of these groups, and one of each of these frontends.
 fn connected(config: &ClusterConfig, tiers: &[Role], bars: &[Bar], run: &Range<u64>) -> Vec<Range<u64>> {
     let (mut spare, mut changes) = (Vec::new(), Vec::new());
     for (index, tier) in tiers.iter().enumerate() {
         let names: Vec<_> =
             config.processes().filter(|(role, ..)| role == tier).map(|(_, name, _)| name).collect();
-        let needed = if matches!(tier, Role::Customer | Role::Product) { names.len() / 2 + 1 } else { 1 };
+        let needed = if tier.is_group() { names.len() / 2 + 1 } else { 1 };
         spare.push(names.len() as i64 - needed as i64);
         // A process has one fault at a time.
         for bar in bars.iter().filter(|bar| names.contains(&bar.process.as_str())) {
@@ -153,6 +224,8 @@ fn connected(config: &ClusterConfig, tiers: &[Role], bars: &[Bar], run: &Range<u
 
 #[cfg(test)]
 mod tests {
+    use agora_checker::history::Outcome;
+
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;
@@ -171,7 +244,9 @@ mod tests {
     }
 
     fn is_violated(writes: &[Writes], bars: &[Bar]) -> bool {
-        let config = agora_admin::internal::standard(7000, "data".into()).unwrap();
+        let mut config = agora_admin::internal::standard(7000, "data".into()).unwrap();
+        agora_admin::internal::set_ledger_members(&mut config, 3);
+        config.financial.members[0].name = "financial-1".into();
         check(&config, writes, bars, 0..30 * SECOND).broken()
     }
 
@@ -200,6 +275,38 @@ mod tests {
         let stalled = product(&[5, 25]);
         assert!(is_violated(&stalled, &hit(Fault::Isolate, "product", 5, 6)));
         assert!(!is_violated(&stalled, &hit(Fault::KillAll, "product", 5, 6)));
+    }
+
+    /// Purchases that begin at these times, and are refused a second later.
+    fn purchases(code: &str, seconds: &[u64]) -> [Writes; 1] {
+        let purchase = |at: &u64| Event {
+            client: 0,
+            session: None,
+            action: Action::MakePurchase(Vec::new()),
+            key: String::new(),
+            answer: Answer::Refused { code: code.into() },
+            outcome: Outcome::Fail,
+            start_ns: at * SECOND,
+            end_ns: Some((at + 1) * SECOND),
+        };
+        [Writes::of_purchases(&seconds.iter().map(purchase).collect::<Vec<_>>())]
+    }
+
+    #[test]
+    fn payments_must_progress_while_the_ledger_has_a_majority() {
+        let failing = || purchases("purchase_failed", &[6, 12, 18]);
+        for stalled in [[Writes::direct(Role::Financial, Vec::new())], failing()] {
+            assert!(is_violated(&stalled, &hit(Fault::Kill, "financial", 1, 20)));
+            assert!(!is_violated(&stalled, &hit(Fault::Kill, "financial", 2, 20)));
+        }
+        assert!(!is_violated(&failing(), &hit(Fault::Kill, "product", 3, 20)));
+    }
+
+    #[test]
+    fn payments_do_not_stall_while_nobody_tries_to_pay() {
+        assert!(!is_violated(&purchases("payment_declined", &[2, 28]), &[]));
+        assert!(!is_violated(&purchases("insufficient_stock", &[6, 12, 18]), &[]));
+        assert!(!is_violated(&purchases("purchase_failed", &[6, 8]), &[]));
     }
 
     #[test]

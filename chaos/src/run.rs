@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 use agora_checker::check::{Check, check_final_state, check_history};
 use agora_checker::history::Recorder;
 use agora_checker::people::People;
-use agora_process::Shutdown;
 use agora_process::internal::ClusterConfig;
-use agora_workload::internal::connect;
+use agora_process::{Role, Shutdown};
 use anyhow::Context;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -160,13 +159,13 @@ async fn record_phases(
     let set_up =
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
-        Ok(workload) => workload.operated_through(connect(&cluster.config())?),
+        Ok(workload) => workload.operated_through(cluster.database(Role::Customer)?),
         Err(error) => return Ok(Recording::without_faults(cluster.config(), origin, recorder, &error)),
     };
     let people = workload.people();
     let mut backups = (plan.kind == Kind::Backup).then(Backups::new).transpose()?;
 
-    let canaries = Canaries::start(&cluster.config(), &recorder)?;
+    let canaries = Canaries::start(cluster, &recorder)?;
     let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
     let timeline = Arc::new(Timeline::new(origin, progress.listener()));
     let from_ns = recorder.now_ns();
@@ -337,6 +336,7 @@ impl Recording {
         let bars = bars(&timeline, end_ns);
         if arguments.size().pause_max <= liveness::THINK_TIME_MAX {
             self.writes.extend(Writes::of_clients(&history));
+            self.writes.push(Writes::of_purchases(&history));
         }
         if kept_running {
             checks.push(liveness::check(&self.config, &self.writes, &bars, from_ns..until_ns));
@@ -411,22 +411,28 @@ async fn run_fault_phase(
     let watched = stop_watch.clone();
     let watch = tokio::spawn(async move { watcher.inspect(&watched).await });
 
-    let time_limit = tokio::time::sleep(arguments.length());
-    let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
-    let resizing = async {
-        (schedule.name == PlanName::Membership).then_some(())?;
-        injector.resize_groups(schedule.plan.seed, arguments.length(), interrupt).await
+    let injecting = async {
+        let time_limit = tokio::time::sleep(arguments.length());
+        let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
+        let outcome = match schedule.name {
+            PlanName::Mishaps => injector.carry_out_mishaps(schedule, recorder.full(), interrupt).await,
+            PlanName::Membership => {
+                tokio::join!(
+                    faults,
+                    injector.resize_groups(schedule.plan.seed, arguments.length(), interrupt)
+                )
+            }
+            _ => (faults.await, None),
+        };
+        interrupt.run_until_cancelled(recorder.full().run_until_cancelled(time_limit)).await;
+        stop_work.cancel();
+        outcome
     };
-    let (faults, resized, full_ns) = tokio::join!(faults, resizing, async {
-        tokio::select! {
-            () = time_limit => None,
-            // Clients stop here, while the last faults are still being reverted.
-            () = recorder.full().cancelled() => Some(recorder.now_ns()),
-            () = interrupt.cancelled() => None,
-        }
+    let ((faults, own_check), until_ns) = tokio::join!(injecting, async {
+        // At the operation limit, clients stop while the last faults are still being reverted.
+        stop_work.run_until_cancelled(recorder.full().cancelled()).await;
+        recorder.now_ns()
     });
-    let until_ns = full_ns.unwrap_or_else(|| recorder.now_ns());
-    stop_work.cancel();
     // If a process did not recover, the verdict is settled and clients may never finish.
     let within = if faults.is_ok() { arguments.finish_within() } else { FINISH_BROKEN_WITHIN };
     let workload = finish(work, within, &give_up, interrupt).await;
@@ -451,7 +457,7 @@ async fn run_fault_phase(
     }
     let guarantee = "no process exits unexpectedly; shutdown is graceful; killed processes recover; clients get responses";
     let processes = Check::told("processes", guarantee, cluster.names().len() as u64, &violations);
-    FaultPhase { workload, checks: [processes].into_iter().chain(resized).collect(), failure, until_ns }
+    FaultPhase { workload, checks: [processes].into_iter().chain(own_check).collect(), failure, until_ns }
 }
 
 /// Waits for calls in flight. On a timeout or interrupt, abandons them so that the history still records

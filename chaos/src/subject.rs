@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_admin::Access;
 use agora_admin::internal::ClusterStatus;
 use agora_cluster::{
     Checksums, Cluster, ClusterError, Condition, ControlError, Endpoints, Exit, Life, RunningCluster, Wanted,
 };
-use agora_process::Tls;
+use agora_db_client::{Database, Schema};
 use agora_process::internal::ClusterConfig;
+use agora_process::{Role, Tls};
 
 /// A cluster under test.
 #[derive(Clone, Debug)]
@@ -52,6 +54,12 @@ impl Subject {
             Subject::Own(cluster) => cluster.config(),
             Subject::Running(cluster) => cluster.config(),
         }
+    }
+
+    /// A client of one of the shop's databases. Like a frontend, it accepts no other group in its place.
+    pub(crate) fn database<S: Schema>(&self, role: Role) -> anyhow::Result<Database<S>> {
+        let config = self.config();
+        Ok(Access::for_cluster(&config)?.database(&config, role).patient())
     }
 
     /// The URLs for clients.

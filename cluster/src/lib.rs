@@ -40,6 +40,8 @@ pub mod internal {
     pub use agora_admin::internal::{ClusterStatus, ProcessStatus, compare, standard};
     pub use agora_backup::internal::{backup, restore, snapshot};
     pub use agora_launcher::internal::StartOptions;
+
+    pub use crate::cli::health_of;
 }
 
 /// Runs the server that `argv[0]` names, if any. The launcher re-executes itself under a server's name, so all

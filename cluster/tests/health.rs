@@ -155,3 +155,41 @@ async fn a_filling_product_disk_is_a_warning_and_then_stops_only_the_sellers() {
     until("healthy", || run_in(home, "health").0 == 0);
     assert_eq!(change.send().await.unwrap().status(), 200);
 }
+
+#[test]
+#[ignore = "slow"]
+fn voters_that_were_only_deleted_from_the_file_are_missed() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, mut file) = (home.path(), small_cluster_of(3, 3, &home.path().join("data")));
+    agora_admin::addresses::set_ledger_members(&mut file, 3);
+    Launcher::up(&write(&file, home)).crash();
+    file.customer.pop();
+    file.product.pop();
+    agora_admin::addresses::set_ledger_members(&mut file, 2);
+    let _launcher = Launcher::up(&write(&file, home));
+    for source in ["--data data", "--config small.toml"] {
+        until_health(home, source, 1, &["customer-3, financial-3, product-3: still a voter"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn nodes_without_directories_are_backed_up_and_replaced() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), small_cluster_of(1, 3, &home.path().join("data")));
+    let _launcher = Launcher::up(&write(&file, home));
+    let seller: SellerClient = sign_up(&file.seller, "sam").await;
+    seller.register_item(&lamp("lamp", 9)).await.unwrap();
+    for name in ["product-1", "product-2", "product-3", "financial"] {
+        until("deleted", || fs::remove_dir_all(file.data_of(name)).is_ok());
+    }
+    let wanted = ["back up now", "keep product-1, product-2, product-3 running", "keep financial running"];
+    until_health(home, "--data data", 2, &wanted);
+    assert!(
+        refused(&["replace-node", "financial"], &file.data).contains("`agora backup` while it still runs")
+    );
+    assert_eq!(run_in(home, "backup shop.bak").0, 0);
+    assert!(run_in(home, "restore shop.bak --check").1.contains("items: 1"));
+    replace(&["product-1"], &file.data);
+    seller.register_item(&lamp("another", 9)).await.unwrap();
+}

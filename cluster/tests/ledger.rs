@@ -10,6 +10,8 @@ use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
 use agora_frontends::ledger_dump;
 use agora_frontends::payment::{Card, Payment, PaymentClient};
 use agora_process::{ClusterFile, Role};
+use agora_proto::shop::shop_client::ShopClient;
+use agora_proto::shop::{DescribeRequest, HEADER, Wanted};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -163,8 +165,11 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     let purchase = reqwest::Client::new().post(file.url(file.buyer[0].address) + "/v1/purchases");
     let response = purchase.bearer_auth(buyer.token().unwrap()).json(&card).send().await.unwrap();
     assert_eq!(response.status(), 503);
-    let totals = reqwest::get(file.url(file.financial.address) + "/ledger").await.unwrap();
-    let totals: Value = totals.json().await.unwrap();
+    let url = file.url(file.financial.address);
+    let mut ledger = ShopClient::new(tonic::transport::Endpoint::new(url.clone()).unwrap().connect_lazy());
+    let wanted = Wanted::Rebuild(ledger.describe(DescribeRequest::default()).await.unwrap().get_ref().group);
+    let totals = reqwest::Client::new().get(url + "/ledger").header(HEADER, wanted.to_header().unwrap());
+    let totals: Value = totals.send().await.unwrap().json().await.unwrap();
     // A void is not confirmed either, since the real ledger may hold the charge.
     assert_eq!((&totals["approved"]["count"], &totals["voided_unseen"]), (&0.into(), &0.into()));
 
@@ -202,18 +207,14 @@ async fn a_second_ledger_is_neither_filled_nor_backed_up() {
     let mut serve = std::process::Command::new(PROGRAM);
     serve.args(["serve", "financial", "--config"]).arg(&stale).stderr(Stdio::null());
     let _second = Background(serve.spawn().unwrap());
-    let (totals, began) = (file.url(file.financial.address) + "/ledger", std::time::Instant::now());
-    while !reqwest::get(&totals).await.is_ok_and(|response| response.status().is_success()) {
-        assert!(began.elapsed() < TIMEOUT, "it has not bootstrapped");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until_health(directory.path(), "--config small.toml", 2, &["financial service: not the shop's"]);
     std::thread::scope(|scope| {
         scope.spawn(|| restart("financial-2", &data));
         restart("financial-3", &data);
     });
     restart("buyer-1", &data);
 
-    assert!(refused(&["recover", "financial"], &data).contains("another group has it as a member"));
+    assert!(refused(&["recover", "financial"], &data).contains("belong to different groups"));
     buy(&buyer, item).await;
     assert_eq!(audited_purchases(&data), 2);
 }
@@ -236,7 +237,8 @@ async fn recovery_voids_the_charge_of_an_aborted_purchase() {
     std::fs::remove_dir_all(file.data_of("financial")).unwrap();
     file.financial.approval_rate = 1.0;
     std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
-    restart("financial", &file.data);
+    done(&["restart", "financial"], &file.data);
+    done(&["recover", "financial"], &file.data);
     let agora_clients::model::Card { name, number, expiry, security_code } = card();
     let payment = Payment {
         transaction_id: &aborted,

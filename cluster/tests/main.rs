@@ -5,14 +5,18 @@ mod backup;
 mod bench;
 mod clocks;
 mod common;
+mod damage;
 mod dedup;
 mod demo;
+mod erasure;
 mod examples;
 mod handshakes;
 mod health;
+mod identity;
 mod jwt;
 mod launcher;
 mod ledger;
+mod logging;
 mod market;
 mod members;
 mod moving;
@@ -25,6 +29,7 @@ mod signals;
 mod skip;
 #[path = "../../db-node/tests/small_disk.rs"]
 mod small_disk;
+mod strays;
 mod tls;
 #[path = "common/tool.rs"]
 mod tool;

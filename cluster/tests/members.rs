@@ -8,8 +8,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::common::{
-    Launcher, PROGRAM, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart,
-    small_cluster_of, status_of, text, until, until_file_has, until_replicas_agree, write,
+    Launcher, PROGRAM, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart, run_in,
+    small_cluster_of, status_of, text, until, until_file_has, until_health, until_replicas_agree, write,
 };
 use crate::market::until_version;
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
@@ -208,6 +208,26 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
 }
 
 #[test]
+fn two_removals_at_once_both_reach_the_file_and_a_stale_file_is_noticed() {
+    let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut file = small_cluster_of(1, 5, &directory.path().join("data"));
+    let _launcher = Launcher::up(&write(&file, directory.path()));
+    file.data = elsewhere.path().join("data");
+    let (config, elsewhere) = (write(&file, elsewhere.path()), elsewhere.path());
+    std::thread::scope(|scope| {
+        for name in ["product-4", "product-5"] {
+            let words = format!("remove-node {name} --config small.toml");
+            scope.spawn(move || until(&words, || run_in(elsewhere, &words).0 == 0));
+        }
+    });
+    assert_eq!(ClusterFile::read(&config).unwrap().product, file.product[..3]);
+    done(&["kill", "product-5"], &directory.path().join("data"));
+    let health =
+        until_health(directory.path(), "--data data", 1, &["product-4, product-5: removed from its group"]);
+    assert!(!health.contains("restart"), "{health}");
+}
+
+#[test]
 fn a_customer_node_is_not_listed_while_the_cluster_can_be_rolled_back() {
     let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut file = small_cluster_of(1, 1, &directory.path().join("data"));
@@ -356,7 +376,7 @@ fn an_unrecorded_addition_is_resumed_with_its_data() {
     assert_eq!(launcher.ended(), Some(0));
 
     let _launcher = Launcher::up(&config);
-    assert!(processes(&data).iter().all(|process| process["name"] != "spare"));
+    assert_eq!(status_of("spare", &data)["state"], "silent", "only its group knows of it");
     assert!(done(&add, &data).contains("spare: added as a voter"));
     assert!(!data.join("spare.replaced-1").exists());
     until_replicas_agree("product", 3, &data);

@@ -3,6 +3,9 @@
 use std::fs::File;
 use std::process::Command;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
 use crate::common::*;
 use crate::market::{PASSWORD, lamp, sign_up, until_version};
 
@@ -108,4 +111,23 @@ fn verify_fails_if_one_of_three_nodes_has_corrupt_history() {
         is_skipped
     });
     until("it logs the cause", || done(&["logs", "product-2"], &file.data).contains("is corrupt"));
+    until_health(home, "--data data", 1, &["product-2: its data is corrupt"]);
+    done(&["backup", "-"], &file.data);
+    replace(&["product-2"], &file.data);
+    until_health(home, "--data data", 0, &[]);
+}
+
+#[test]
+fn a_launcher_whose_output_is_a_full_pipe_answers_and_stops() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, data) = (home.path(), &home.path().join("data"));
+    write(&small_cluster(data), home);
+    let (_never_read, output) = std::io::pipe().unwrap();
+    let mut filler = output.try_clone().unwrap();
+    std::thread::spawn(move || while std::io::Write::write_all(&mut filler, &[b'\n'; 4096]).is_ok() {});
+    let mut up = command_in(home, "up --config small.toml");
+    let mut up = Background(up.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap());
+    until_health(home, "--data data", 0, &[]);
+    kill(Pid::from_raw(up.0.id() as i32), Signal::SIGTERM).unwrap();
+    until("it exits", || up.0.try_wait().unwrap().is_some());
 }

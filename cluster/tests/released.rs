@@ -119,6 +119,13 @@ async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &P
         let nodes = processes(&file.data).into_iter().filter(|node| node["role"] != "financial");
         nodes.filter(|node| node["cluster_version"] == CLUSTER_VERSION).count() == 6
     });
+    until("all three stores have adopted one identity", || {
+        let nodes = processes(&file.data)
+            .into_iter()
+            .filter(|node| node["role"] != "buyer" && node["role"] != "seller");
+        let shops: Vec<_> = nodes.map(|node| node["shop"].clone()).collect();
+        shops.iter().all(|shop| shop.is_string() && *shop == shops[0])
+    });
     let recorded =
         |name: &str| parse(&std::fs::read_to_string(fixture.join(format!("{name}.jsonl"))).unwrap());
     let seller: SellerClient = log_in(&file.seller, "mina").await;

@@ -25,9 +25,15 @@ async fn check(State(peers): State<CertRole>, request: Request, next: Next) -> R
 
 fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> {
     match path {
-        "/agora.v1.database.Database/Status" | "/metrics" | "/healthz" | "/readyz" => Ok(()),
+        "/agora.v1.database.Database/Status" | "/agora.v1.alarm.Alarms/List" => Ok(()),
+        "/metrics" | "/healthz" | "/readyz" => Ok(()),
         _ if path.starts_with("/grpc.health.") || path.starts_with("/grpc.reflection.") => Ok(()),
         _ if path.starts_with("/agora.v1.admin.Diagnostics/") => Ok(()),
+        "/agora.v1.shop.Shop/Describe" => Ok(()),
+        "/agora.v1.shop.Shop/Exchange" => {
+            caller.require(&[CertRole::Customer, CertRole::Product, CertRole::Financial])
+        }
+        "/agora.v1.shop.Shop/Recover" => caller.require(&[CertRole::Admin]),
         // Frontends pay over SOAP, and must not choose the decision.
         "/agora.v1.database.Database/Pipeline" if peers == CertRole::Financial => {
             caller.require(&[CertRole::Admin])
@@ -60,5 +66,8 @@ mod tests {
             |path| roles.map(|role| authorize(Caller::Tls(Some(role)), path, CertRole::Financial).is_ok());
         assert_eq!(allowed("/agora.v1.database.Database/Pipeline"), [true, false, false, false]);
         assert_eq!(allowed("/agora.v1.peer.Peer/Link"), [false, false, true, false]);
+        assert_eq!(allowed("/agora.v1.shop.Shop/Describe"), [true; 4]);
+        assert_eq!(allowed("/agora.v1.shop.Shop/Exchange"), [false, false, true, true]);
+        assert_eq!(allowed("/agora.v1.shop.Shop/Recover"), [true, false, false, false]);
     }
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use agora_process::Role;
+use agora_proto::shop::Store;
 use clap::{Parser, ValueEnum};
 
 /// One member of a database group. It listens on its address in the cluster file, and stores its data
@@ -41,13 +42,17 @@ impl Kind {
         }
     }
 
+    pub(crate) fn store(self) -> Store {
+        match self {
+            Kind::Customer => Store::Customer,
+            Kind::Product => Store::Product,
+            Kind::Financial => Store::Financial,
+        }
+    }
+
     /// The name used in status replies and identity files.
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Kind::Customer => "customer",
-            Kind::Product => "product",
-            Kind::Financial => "financial",
-        }
+        self.store().name()
     }
 }
 

@@ -8,12 +8,18 @@ use std::path::{Path, PathBuf};
 
 use agora_customer::CustomerDb;
 use agora_group::Seed;
+use agora_ledger::Posting;
+use agora_machine::StateMachine;
+use agora_machine::internal::{IDENTITY, shop_command};
 use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
+use agora_proto::message;
+use agora_proto::shop::{Change, change};
 use agora_storage::{Directory, StorageError};
 use anyhow::{Context, anyhow, bail, ensure};
 
 use crate::args::Kind;
+use crate::shop::restored_record;
 use crate::{data, member};
 
 /// The result of a recovery.
@@ -37,20 +43,52 @@ const SKIPPED: [&str; 2] = ["lost+found", "scratch"];
 /// Deeper than any data directory. It ends cycles of symlinks.
 const DEPTH_MAX: usize = 8;
 
-/// Creates the data directories of all customer nodes in `config`, as a new group with this state. Blocks.
-///
-/// # Errors
-/// A directory exists, or a disk fails. The caller removes what was created.
-pub async fn restore_customer(config: &ClusterConfig, state: CustomerDb) -> anyhow::Result<()> {
-    restore(Kind::Customer, config, Seed::new(state)).await
-}
+/// The shop that a restore makes of three stores. Its methods create the data directories of all members of a store in
+/// `config`, as a new group, and block. They fail if a directory exists or a disk fails; the caller then removes what
+/// was created.
+#[derive(Clone, Copy, Debug)]
+pub struct NewShop(Option<u64>);
 
-/// The same for the product nodes.
-///
-/// # Errors
-/// As [`restore_customer`].
-pub async fn restore_product(config: &ClusterConfig, state: ProductDb) -> anyhow::Result<()> {
-    restore(Kind::Product, config, Seed::new(state)).await
+impl NewShop {
+    /// For stores that are restored one by one. They get their identity when they meet.
+    pub(crate) const UNNAMED: NewShop = NewShop(None);
+
+    /// A shop with a new id.
+    pub fn random() -> NewShop {
+        NewShop(Some(rand::random()))
+    }
+
+    /// Restores the customer database.
+    pub async fn restore_customer(self, config: &ClusterConfig, state: CustomerDb) -> anyhow::Result<()> {
+        restore(Kind::Customer, config, self.within(config).seed(state)).await
+    }
+
+    /// Restores the product database.
+    pub async fn restore_product(self, config: &ClusterConfig, state: ProductDb) -> anyhow::Result<()> {
+        restore(Kind::Product, config, self.within(config).seed(state)).await
+    }
+
+    /// Restores the ledger.
+    pub fn restore_ledger(
+        self,
+        config: &ClusterConfig,
+        entries: &mut dyn Iterator<Item = io::Result<Posting>>,
+    ) -> anyhow::Result<()> {
+        crate::ledger::node::restore_ledger(self, config, entries)
+    }
+
+    /// A cluster whose version is held back must stay readable for builds without identities.
+    pub(crate) fn within(self, config: &ClusterConfig) -> NewShop {
+        NewShop(self.0.filter(|_| config.log.max_cluster_version.is_none_or(|max| max >= IDENTITY)))
+    }
+
+    /// Replaces the record of the shop that the state comes from.
+    pub(crate) fn seed<M: StateMachine>(self, mut state: M) -> Seed {
+        let restore =
+            message!(Change { kind: change::Kind::Restore.into(), record: self.0.map(restored_record) });
+        state.apply(state.log_time(), &shop_command(&restore));
+        Seed::new(state)
+    }
 }
 
 async fn restore(kind: Kind, config: &ClusterConfig, seed: Seed) -> anyhow::Result<()> {

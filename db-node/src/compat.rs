@@ -10,7 +10,7 @@ use agora_process::ClusterFile;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::bootstrap;
+use crate::bootstrap::{self, NewShop};
 use crate::ledger::node::{self, LedgerNode};
 
 /// Bootstraps a database from one surviving node, after the permanent loss of its majority.
@@ -33,12 +33,12 @@ pub mod restore {
         file: &ClusterFile,
         state: agora_customer::CustomerDb,
     ) -> anyhow::Result<()> {
-        bootstrap::restore_customer(&file.into(), state).await
+        NewShop::UNNAMED.restore_customer(&file.into(), state).await
     }
 
     /// The same for the product nodes.
     pub async fn restore_product(file: &ClusterFile, state: agora_product::ProductDb) -> anyhow::Result<()> {
-        bootstrap::restore_product(&file.into(), state).await
+        NewShop::UNNAMED.restore_product(&file.into(), state).await
     }
 }
 
@@ -47,7 +47,7 @@ pub fn restore_ledger(
     file: &ClusterFile,
     entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
-    node::restore_ledger(&file.into(), entries)
+    NewShop::UNNAMED.restore_ledger(&file.into(), entries)
 }
 
 impl LedgerNode {

@@ -33,16 +33,7 @@ pub(crate) async fn open(kind: Kind, name: &str, config: &ClusterConfig) -> anyh
 pub(crate) fn open_ledger(path: &Path, history: History) -> anyhow::Result<Directory> {
     let identity =
         Identity { cluster: "any".into(), node: "any".into(), database: Kind::Financial.name().into() };
-    let directory = open_directory(path, &identity, Medium::Files, history).map_err(|error| {
-        match error.downcast_ref() {
-            Some(StorageError::Damaged { .. }) => {
-                anyhow!(
-                    "{error}. Start a ledger of one on an empty directory, and run `agora recover financial`"
-                )
-            }
-            _ => error,
-        }
-    })?;
+    let directory = open_directory(path, &identity, Medium::Files, history)?;
     // It may be the only copy.
     directory.log().keep_high_water_mark()?;
     Ok(directory)
@@ -55,7 +46,8 @@ fn open_directory(
     history: History,
 ) -> anyhow::Result<Directory> {
     let cache_bytes = history_cache_bytes(history, std::env::var_os(HISTORY_CACHE))?;
-    let opened = Directory::open_with(path, identity, medium);
+    let opened = Directory::open_with(path, identity, medium)
+        .inspect_err(|error| warn_if_unmarked(Directory::mark_unopened(path, error)));
     let opened = opened.inspect(|directory| directory.state().set_history_cache_bytes(cache_bytes));
     opened.map_err(|error| match error {
         StorageError::Io { .. } if !error.is_full_disk() => {
@@ -64,6 +56,13 @@ fn open_directory(
         }
         error => error.into(),
     })
+}
+
+/// A start that meets corruption leaves the mark, because the next one may not read the same bytes.
+pub(crate) fn warn_if_unmarked(marked: Result<(), StorageError>) {
+    if let Err(error) = marked {
+        tracing::warn!(%error, "the directory is corrupt but not marked: do not use it again");
+    }
 }
 
 fn history_cache_bytes(history: History, variable: Option<OsString>) -> anyhow::Result<u64> {
@@ -84,7 +83,8 @@ mod tests {
     #[test]
     fn the_variable_overrides_the_setting_which_overrides_the_default() {
         let bytes = |cache_mebibytes, variable: Option<&str>| {
-            history_cache_bytes(History { cache_mebibytes }, variable.map(Into::into)).ok()
+            history_cache_bytes(History { cache_mebibytes, ..History::default() }, variable.map(Into::into))
+                .ok()
         };
         assert_eq!(bytes(None, None), Some(HISTORY_CACHE_BYTES));
         assert_eq!(bytes(Some(0), None), Some(0));
@@ -96,7 +96,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_setting_reaches_the_store_of_each_group() {
-        let (root, history) = (tempfile::tempdir().unwrap(), History { cache_mebibytes: Some(7) });
+        let (root, history) =
+            (tempfile::tempdir().unwrap(), History { cache_mebibytes: Some(7), ..History::default() });
         let config = ClusterConfig {
             cluster: "c".into(),
             data: root.path().into(),

@@ -1,4 +1,5 @@
-//! Watches a node's free space, and derives from it the deduplication budget that the node reports.
+//! Watches a node's free space, and derives from it the deduplication budget that the node reports, how much log it
+//! keeps for absent members, and whether it could receive a snapshot.
 //!
 //! Below a reserve the budget is 0. Once that is so for a majority, the group refuses new work.
 
@@ -6,7 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agora_group::GroupHandle;
+use agora_group::internal::needed_bytes;
 use agora_process::Admission;
+use agora_proto::SNAPSHOT_PROGRESS;
+use agora_proto::alarm::Kind;
 use tokio::sync::watch;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +39,16 @@ impl Space {
         let headroom = (self.free - self.reserve) / 2;
         let budget = used.saturating_add(headroom).clamp(1, limit);
         if budget < limit && budget.abs_diff(previous) <= headroom / 8 { previous } else { budget }
+    }
+
+    /// The log is worth keeping while it is smaller than a snapshot, whose size is 0 until it is measured. It is given up
+    /// well before it would make the group refuse work.
+    fn log_budget(self, snapshot_bytes: u64) -> u64 {
+        match snapshot_bytes {
+            _ if self.free < self.reserve + self.reserve / 2 => 0,
+            0 => u64::MAX,
+            bytes => bytes,
+        }
     }
 
     fn warning(self) -> Option<String> {
@@ -80,6 +94,39 @@ pub(crate) async fn watch(directory: PathBuf, group: GroupHandle, limit: u64, bu
     }
 }
 
+/// Keeps the log's budget, which is at most `limit`, and the alarm `NoRoom` current until the member stops.
+pub(crate) async fn watch_room_to_catch_up(directory: PathBuf, group: GroupHandle, limit: u64) {
+    group.retention().set_budget(limit);
+    while !group.is_stopped() {
+        let (path, stores) = (directory.clone(), group.stores());
+        let measure = move || {
+            let fits = |bytes| lack_of_room(&path, bytes).is_none();
+            let bytes = stores.map_or(0, |stores| stores.snapshot_bytes(&fits));
+            Some((Space::of(&path)?, bytes, lack_of_room(&path, bytes)))
+        };
+        if let Ok(Some((space, bytes, lack))) = tokio::task::spawn_blocking(measure).await {
+            group.retention().set_snapshot_bytes(bytes);
+            group.retention().set_budget(space.log_budget(bytes).min(limit));
+            // A snapshot that is arriving uses the very space that was kept for it.
+            if !group.protocol_status().not_ready_because.is_some_and(|why| why.contains(SNAPSHOT_PROGRESS)) {
+                group.alarms().set(Kind::NoRoom, lack.filter(|_| group.members().members.len() > 1));
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// The cause and the remedy, if the node would refuse a snapshot of this size. Blocks.
+fn lack_of_room(directory: &Path, snapshot_bytes: u64) -> Option<String> {
+    let lack = agora_storage::make_sure_of_room(needed_bytes(snapshot_bytes), directory).err()?;
+    (lack.kind() == std::io::ErrorKind::StorageFull).then(|| {
+        format!(
+            "its disk has no room to receive a snapshot, so it could not catch up after a long absence: {lack}. \
+             Free space or enlarge the disk"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,5 +140,10 @@ mod tests {
         });
         assert_eq!(budgets, [4200, 4200, 2200, 200, 0, 0, 325]);
         assert_eq!(Space { free: 9000, reserve: 1000 }.budget(95, 0, 100), 100);
+    }
+
+    #[test]
+    fn the_log_is_kept_up_to_the_size_of_a_snapshot_unless_space_is_short() {
+        assert_eq!([1500, 1499].map(|free| Space { free, reserve: 1000 }.log_budget(70)), [70, 0]);
     }
 }

@@ -7,10 +7,12 @@
 //! - `node`: the process lifecycle.
 //! - `connections`: the connection limit.
 //! - `access`: authorization by certificate role.
-//! - `monitor`, `probes`: the group's status as metrics and health checks.
+//! - `monitor`, `probes`, `stuck`: the group's status as metrics and health checks.
 //! - [`ledger`]: the node inside the financial service, and the migration of its earlier formats.
 //! - `member`: pairs each state machine with its protocol.
 //! - `data`: opens a node's data directory.
+//! - `upkeep`: watches and scrubs it.
+//! - `shop`: whether the node's group is the shop's.
 //! - `bootstrap`: a new database from a backup, or from one surviving node.
 //! - [`service`]: the gRPC services.
 
@@ -27,6 +29,9 @@ mod monitor;
 mod node;
 mod probes;
 pub mod service;
+mod shop;
+mod stuck;
+mod upkeep;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -39,8 +44,8 @@ pub use compat::{recovery, restore};
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::bootstrap::{recover, restore_customer, restore_product};
-    pub use crate::ledger::node::{restore_ledger, start_ledger};
+    pub use crate::bootstrap::{NewShop, recover};
+    pub use crate::ledger::node::start_ledger;
 }
 
 /// Runs a database node until shutdown. `args` is the command line, starting with the program's name.

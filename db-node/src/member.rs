@@ -42,6 +42,7 @@ pub(crate) async fn start(
     let (group, service, running) = replication(kind, config).start(machine(kind), options).await?;
     service.add_to(routes);
     let (disk_budget, reported) = tokio::sync::watch::channel(reporter.dedup_budget_bytes);
+    spawn(disk_space::watch_room_to_catch_up(path.clone(), group.clone(), retention_limit(kind, config)));
     spawn(disk_space::watch(path, group.clone(), disk_space::budget_limit(&config.admission), disk_budget));
     spawn(reporter.run_with_disk_budget(group.clone(), reported));
     Ok((group, running))
@@ -95,6 +96,13 @@ fn timing(config: &ClusterConfig) -> Timing {
         heartbeat: ms(config.timing.heartbeat_ms),
         failure_timeout: ms(config.timing.failure_timeout_ms),
     }
+}
+
+/// The most log to keep for an absent member. An operator who has shortened the customer nodes' log means it as a limit.
+fn retention_limit(kind: Kind, config: &ClusterConfig) -> u64 {
+    let (log, default) = (&config.log, agora_process::Log::default());
+    let is_shortened = log.keep_slots < default.keep_slots || log.keep_mebibytes < default.keep_mebibytes;
+    if matches!(kind, Kind::Customer) && is_shortened { 0 } else { u64::MAX }
 }
 
 fn bounds(config: &ClusterConfig) -> Bounds {

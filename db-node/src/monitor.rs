@@ -22,6 +22,7 @@ async fn sample_status(group: &GroupHandle) {
     let (mut last_round, mut last_leader) = (None, None);
     loop {
         let status = group.published_status();
+        group.alarms().export();
         set("agora_ready", status.not_ready_because.is_none().into());
         set("agora_applied_position", status.applied);
         set("agora_committed_position", status.committed);

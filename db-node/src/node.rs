@@ -10,7 +10,7 @@ use agora_process::internal::{ClusterConfig, bind_server};
 use agora_proto::v1::{customer, product};
 use agora_storage::Directory;
 use anyhow::anyhow;
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::{BoxFuture, OptionFuture, join};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use prost::Message;
@@ -23,7 +23,8 @@ use crate::args::{Args, Kind};
 use crate::connections::{Connection, connections, secured};
 use crate::probes::Probes;
 use crate::service::{Disk, Service, ServiceOptions};
-use crate::{access, data, member, monitor};
+use crate::shop::{Guard, Keeper};
+use crate::{access, data, member, monitor, stuck, upkeep};
 
 /// How long a shutdown waits for calls in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,10 +78,12 @@ pub(crate) struct Grpc {
 /// A started member with its services.
 pub(crate) struct Node {
     pub group: GroupHandle,
+    pub guard: Guard,
     name: String,
     routes: Routes,
     service: Service,
     running: Running,
+    upkeep: upkeep::Upkeep,
     stop: CancellationToken,
 }
 
@@ -96,12 +99,16 @@ impl Node {
     ) -> anyhow::Result<Node> {
         let (me, address) = (member::id_of(kind, config, name)?, &config.find(kind.role(), name)?.1.address);
         let mut routes = Routes::builder();
-        let (disk, path) = (directory.clone(), directory.path().to_owned());
+        let disk = directory.clone();
         let dialer = Dialer::new(credentials, kind.role().into());
-        let (group, running) = member::start(kind, config, me, directory, dialer, &mut routes).await?;
+        let started = member::start(kind, config, me, directory, dialer, &mut routes).await;
+        data::warn_if_unmarked(disk.save_mark());
+        let (group, running) = started?;
+        let upkeep = upkeep::Upkeep::start(kind, name, config, group.clone(), disk.clone(), stop.clone());
         probes.mount(group.clone(), &mut routes).await?;
-        let stop_monitor = stop.clone();
-        spawn(stop_monitor.run_until_cancelled_owned(monitor::run(group.clone(), disk.clone())).map(drop));
+        let watch_stuck = stuck::watch(group.clone(), barrier_query(kind).into());
+        let monitors = join(monitor::run(group.clone(), disk.clone()), watch_stuck);
+        spawn(stop.clone().run_until_cancelled_owned(monitors).map(drop));
         let options = ServiceOptions {
             node: name.to_owned(),
             database: kind.name(),
@@ -114,20 +121,26 @@ impl Node {
                 syncs: agora_storage::syncs(),
             }),
         };
-        let service = Service::new(group.clone(), options);
+        let guard = Guard::new(kind.store(), group.clone());
+        let service = Service::guarded(group.clone(), Some(guard.clone()), options);
+        let keeper =
+            Keeper::new(kind, name, config, credentials, group.clone(), guard.clone(), service.clone());
+        routes.add_service(keeper.server());
+        spawn(stop.clone().run_until_cancelled_owned(keeper.run().boxed()).map(drop));
         routes.add_service(service.server());
-        routes.add_service(service.diagnostics(path));
+        routes.add_service(service.alarms());
+        routes.add_service(service.diagnostics(upkeep.clone()));
         routes.add_service(service.admin(config.cluster.clone(), barrier_query(kind).into()));
         let routes =
             access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
         tracing::info!(node = name, %address, database = kind.name(), "serving");
-        Ok(Node { group, name: name.to_owned(), routes, service, running, stop })
+        Ok(Node { group, guard, name: name.to_owned(), routes, service, running, upkeep, stop })
     }
 
     /// Serves until shutdown, or until the member fails. `http` is another server on the same group, which ends once
     /// it has drained after a shutdown.
     pub(crate) async fn serve(self, grpc: Grpc, http: Option<BoxFuture<'static, ()>>) -> anyhow::Result<()> {
-        let Node { name, routes, service, running, stop, .. } = self;
+        let Node { name, routes, service, running, upkeep, stop, .. } = self;
         let close = CancellationToken::new();
         let server = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
@@ -153,6 +166,7 @@ impl Node {
             }
         }
         running.stop().await;
+        upkeep.finish(&outcome).await;
         close.cancel();
         if !server.is_finished() && tokio::time::timeout(CLOSE_TIMEOUT, &mut server).await.is_err() {
             server.abort();
@@ -162,8 +176,8 @@ impl Node {
     }
 }
 
-/// A constant-time query, to serve as a read barrier.
-fn barrier_query(kind: Kind) -> Vec<u8> {
+/// A constant-time query, to serve as a read barrier. The product database and the ledger answer with their totals.
+pub(crate) fn barrier_query(kind: Kind) -> Vec<u8> {
     match kind {
         Kind::Customer => {
             let body = customer::query::Body::GetUnfinished(customer::GetUnfinished {});

@@ -62,7 +62,9 @@ impl Probes {
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
                 .with_service_name("agora.v1.admin.Admin")
                 .with_service_name("agora.v1.admin.Diagnostics")
+                .with_service_name("agora.v1.alarm.Alarms")
                 .with_service_name("agora.v1.database.Database")
+                .with_service_name("agora.v1.shop.Shop")
                 .with_service_name("grpc.health.v1.Health")
         };
         routes

@@ -3,15 +3,21 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use agora_customer::CustomerDb;
 use agora_db_client::{Customer, Database};
+use agora_group::{MachineKind, Replica};
+use agora_machine::{CLUSTER_VERSION, StateMachine, Timestamp, report_command};
 use agora_process::Role;
 use agora_proto::common::{self, Code, ItemId};
 use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::response::Body;
 use agora_proto::customer::*;
 use agora_proto::database::status_reply::Group;
+use agora_proto::system::Report;
+use agora_storage::{Directory, HistoryDb, Identity, StorageError};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use prost::Message;
 
 use crate::nodes::accounts::{buyer, create_buyer, idempotency};
 use crate::nodes::items::register_item;
@@ -121,6 +127,18 @@ fn history_files(nodes: &Nodes, name: &str) -> Vec<PathBuf> {
     files(&nodes.file.data_of(name)).into_iter().filter(is_history).collect()
 }
 
+fn corrupt_history(nodes: &Nodes, name: &str) {
+    for file in
+        history_files(nodes, name).iter().flat_map(|file| std::fs::File::options().write(true).open(file))
+    {
+        std::os::unix::fs::FileExt::write_all_at(&file, &[0x55; 64], 40).unwrap();
+    }
+}
+
+async fn is_unready(nodes: &Nodes, name: &str, because: &str) -> bool {
+    nodes.status(name, false).await.is_some_and(|status| status.not_ready_because.contains(because))
+}
+
 async fn until(what: &str, is_true: impl AsyncFn() -> bool) {
     let deadline = deadline();
     while !is_true().await {
@@ -160,7 +178,7 @@ async fn history_and_chosen_keys_survive_kills_and_reach_an_empty_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_reads_corrupt_history_stops_and_names_the_remedy() {
+async fn a_node_that_reads_corrupt_history_stops_serving_and_names_the_remedy() {
     let mut nodes = Nodes::new(1, 1);
     let (name, database) = (nodes.customers().remove(0), nodes.customer());
     start(&mut nodes, &name);
@@ -168,10 +186,7 @@ async fn a_node_that_reads_corrupt_history_stops_and_names_the_remedy() {
     until("history is flushed", async || history_files(&nodes, &name).len() >= 4).await;
     // Lets the last flush and its compaction end.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for file in history_files(&nodes, &name) {
-        let file = std::fs::File::options().write(true).open(file).unwrap();
-        std::os::unix::fs::FileExt::write_all_at(&file, &[0x55; 64], 40).unwrap();
-    }
+    corrupt_history(&nodes, &name);
     let soon = || Instant::now() + Duration::from_secs(1);
     for buyer in 0..BUYERS {
         match database.query(&list(buyer), soon()).await.map(|response| response.body) {
@@ -180,11 +195,160 @@ async fn a_node_that_reads_corrupt_history_stops_and_names_the_remedy() {
             Err(_) => break,
         }
     }
-    assert!(!nodes.ended(&name).success());
-    let log = nodes.log(&name);
+    until("it is marked", async || is_unready(&nodes, &name, "is corrupt: ").await).await;
+    assert!(is_unready(&nodes, &name, "agora recover customer-1 --into").await);
     assert!(
-        log.contains("is corrupt: can't read the history store") && log.contains("replace-node"),
-        "{log}"
+        database.query(&list(0), soon()).await.is_err() && nodes.file.data_of(&name).join("damaged").exists()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_its_directory_keeps_up_and_one_that_cannot_apply_stays_up() {
+    let mut nodes = Nodes::new(3, 1);
+    let (names, database) = (nodes.customers(), nodes.customer());
+    names.iter().for_each(|name| start(&mut nodes, name));
+    shop(&database, 0..4).await;
+    until("history is flushed", async || names.iter().all(|name| history_files(&nodes, name).len() >= 4))
+        .await;
+    nodes.delete_data(&names[0]);
+    shop(&database, 4..12).await;
+    until("it asks for a backup", async || is_unready(&nodes, &names[0], "back up now").await).await;
+    nodes.agree().await;
+
+    until("a command reads the corruption", async || {
+        corrupt_history(&nodes, &names[1]);
+        shop(&database, 0..1).await;
+        nodes.log(&names[1]).contains("stays up only to report")
+    })
+    .await;
+    until("it names the remedy", async || is_unready(&nodes, &names[1], "replace-node").await).await;
+    // The majority now needs the node without a directory.
+    assert_history(&database, 0, 12).await;
+    nodes.signal(&names[1], "-TERM");
+    assert!(!nodes.ended(&names[1]).success());
+}
+
+fn open(path: &Path) -> Directory {
+    Directory::open(path, &Identity { cluster: "c".into(), node: "n".into(), database: "d".into() }).unwrap()
+}
+
+#[tokio::test]
+async fn a_compaction_that_fills_the_disk_is_not_called_corruption() {
+    let root = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(root.path()) else {
+        return crate::skip::skip("mounting a tmpfs needs root");
+    };
+    let directory = open(root.path());
+    let history = HistoryDb::create(&directory.state());
+    let write = |number: u8, bytes| {
+        let value: Vec<u8> = (0..bytes / 16).flat_map(|_| rand::random::<u128>().to_le_bytes()).collect();
+        history.write(1, &mut [(&[1, number][..], Some(&value[..]))].into_iter(), 1)
+    };
+    write(0, 1 << 20).and_then(|()| write(1, 1 << 20)).unwrap();
+    // These rows fit, but a second copy of the first two does not.
+    disk.nearly_fill(1 << 20);
+    let _ = (2..12).try_for_each(|number| write(number, 16));
+    until("the compaction has failed", async || history.reclaim().is_err()).await;
+    let error = history.reclaim().unwrap_err();
+    assert!(error.is_full_disk() && StorageError::ways_out(&error.to_string()).is_empty(), "{error}");
+    std::fs::remove_file(disk.ballast()).unwrap();
+    assert!(history.reclaim().unwrap_err().to_string().contains("its files are intact"));
+    assert_eq!(directory.damage(), None);
+}
+
+/// A state with this many purchases, which have the largest indexes for their size.
+fn with_purchases(count: u32) -> CustomerDb {
+    let mut state = CustomerDb::default();
+    let report = Report {
+        max_version: CLUSTER_VERSION,
+        members: vec![0],
+        members_since: 1,
+        dedup_budget_bytes: 1 << 30,
+        ..Report::default()
+    };
+    state.apply(Timestamp(1), &report_command(report));
+    let mut apply = |key: Option<String>, change| {
+        let command = Command {
+            idempotency: key.and_then(|key| idempotency(&key)),
+            body: Some(change),
+            ..Command::default()
+        };
+        let response = Response::decode(state.apply(Timestamp(1), &command.encode_to_vec())).unwrap();
+        assert!(!matches!(response.body, Some(Body::Refusal(_))), "{response:?}");
+    };
+    let (role, password_hash) =
+        (common::Role::Buyer.into(), "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$aGFzaA".into());
+    apply(
+        Some("a".into()),
+        Change::CreateAccount(CreateAccount {
+            role,
+            username: "ada".into(),
+            display_name: "Ada".into(),
+            password_hash,
+        }),
+    );
+    apply(Some("b".into()), Change::OpenSession(OpenSession { role, user_id: 1, token_hash: token(0) }));
+    for number in 0..count {
+        let purchase_id: Bytes = agora_proto::key_hash(&[&number.to_be_bytes()])[..16].to_vec().into();
+        apply(
+            Some(number.to_string()),
+            Change::AddToCart(AddToCart {
+                token_hash: token(0),
+                item: ITEM,
+                quantity: 1,
+                available: Some(9),
+            }),
+        );
+        apply(
+            None,
+            Change::BeginPurchase(BeginPurchase {
+                token_hash: token(0),
+                purchase_id: purchase_id.clone(),
+                only_go_on: false,
+            }),
+        );
+        let lines =
+            vec![PurchaseLine { item: ITEM, quantity: 1, price_cents: 5, name: "lamp".into(), seller_id: 1 }];
+        apply(
+            None,
+            Change::CompletePurchase(CompletePurchase {
+                purchase_id,
+                lines,
+                total_cents: 5,
+                authorization_id: "a".into(),
+            }),
+        );
+    }
+    state
+}
+
+#[tokio::test]
+async fn a_quiet_replica_deletes_the_files_that_its_installation_has_replaced() {
+    let (root, state) = (tempfile::tempdir().unwrap(), with_purchases(3000));
+    let directory = open(root.path());
+    directory.state().set_history_cache_bytes(256 << 10);
+    let replica = Replica::open(MachineKind::of::<CustomerDb>(), directory.state()).unwrap();
+    replica.install(state.records(), vec![1]).unwrap();
+    // Each version of a table has a manifest, `vN`, and holds its files.
+    let count = |prefix| {
+        let is_of_table = |path: &PathBuf| {
+            path.ancestors().nth(2).is_some_and(|it| it.ends_with("keyspaces"))
+                && !path.parent().unwrap().ends_with("0")
+        };
+        files(root.path())
+            .into_iter()
+            .filter(is_of_table)
+            .filter(|it| it.file_name().unwrap().to_str().unwrap().starts_with(prefix))
+            .count()
+    };
+    assert!(count("current") >= 3);
+    until("one version of each table is left", async || count("v") == count("current")).await;
+    let bytes: u64 = state.records().map(|record| (record.key.len() + record.value.len() + 5) as u64).sum();
+    until("it has an estimate", async || replica.snapshot_bytes() > 0).await;
+    assert!(
+        (bytes * 3 / 4..bytes * 3 / 2).contains(&replica.snapshot_bytes()),
+        "{} of {bytes}",
+        replica.snapshot_bytes()
     );
 }
 

@@ -37,7 +37,7 @@ impl<'a> SmallDisk<'a> {
     }
 
     pub fn ballast(&self) -> PathBuf {
-        self.0.join("log").join("ballast")
+        self.0.join("ballast")
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_db_client::internal::ShopView;
 use agora_db_client::{CallError, Database, Options};
 use agora_net::{CertRole, Credentials, Dialer};
 use agora_process::Shop;
@@ -48,6 +49,8 @@ const PAYMENT_TIMEOUTS: PaymentTimeouts =
 pub struct App {
     pub role: Role,
     pub databases: Databases,
+    /// Which shop the databases and the payments belong to.
+    pub view: ShopView,
     pub passwords: Passwords,
     /// The shortest new password, in characters.
     pub min_password_length: usize,
@@ -87,14 +90,21 @@ impl App {
         };
         let options = || Options { moves: cluster.moves.clone(), ..Options::default() };
         let dialer = |server| Dialer::new(credentials, server);
+        let view = ShopView::default();
         let databases = Databases {
-            customer: Database::new(nodes(&cluster.customer), options(), dialer(CertRole::Customer)),
-            product: Database::new(nodes(&cluster.product), options(), dialer(CertRole::Product)),
+            customer: Database::of_shop(
+                nodes(&cluster.customer),
+                options(),
+                dialer(CertRole::Customer),
+                &view,
+            ),
+            product: Database::of_shop(nodes(&cluster.product), options(), dialer(CertRole::Product), &view),
         };
         let payments = PaymentClient::for_config(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
         Ok(Arc::new(App {
             role,
-            payments: Bank::new(payments, &databases.customer),
+            payments: Bank::new(&payments, &view),
+            view,
             databases,
             min_password_length: cluster.accounts.min_password_length,
             jwt_keys: KeyCache::default(),

@@ -1,17 +1,14 @@
 //! The financial service, as this shop calls it.
 //!
-//! Each call names a *witness*, a purchase that the shop has on record as paid. So a ledger that has lost its data, or
-//! was bootstrapped from a stale cluster file, decides nothing.
+//! Each call names the shop and the ledger's generation, as the databases record them. So a ledger that has lost its
+//! data, was bootstrapped from a stale cluster file or was replaced decides nothing.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_db_client::Database;
-use agora_db_client::internal::{Customer, any_purchase};
+use agora_db_client::internal::ShopView;
 use agora_proto::Cents;
+use agora_proto::shop::{Store, Wanted};
 use futures::FutureExt;
-use parking_lot::Mutex;
-use uuid::Uuid;
 
 use crate::payment::{Authorization, Payment, PaymentClient, PaymentError};
 
@@ -21,13 +18,17 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Bank {
     client: PaymentClient,
-    customer: Database<Customer>,
-    witness: Arc<Mutex<Option<String>>>,
+    view: ShopView,
 }
 
 impl Bank {
-    pub fn new(client: PaymentClient, customer: &Database<Customer>) -> Self {
-        Bank { client, customer: customer.patient(), witness: Arc::default() }
+    pub fn new(client: &PaymentClient, view: &ShopView) -> Self {
+        Bank { client: client.wanting(Wanted::Shop(view.at_least(Store::Financial))), view: view.clone() }
+    }
+
+    /// The bank of the shop as it is now. A saga takes it once, and so stays with that shop.
+    pub fn current(&self) -> Self {
+        Bank::new(&self.client, &self.view)
     }
 
     /// Sends nothing after the deadline.
@@ -36,19 +37,14 @@ impl Bank {
         payment: &Payment<'_>,
         deadline: Instant,
     ) -> Result<Authorization, PaymentError> {
-        let client = self.client(deadline).await?;
         if Instant::now() >= deadline {
             return Err(PaymentError::NotDone("the payment deadline has passed".into()));
         }
-        client.authorize(payment).await.inspect_err(|error| self.reconsider_witness(error))
+        self.client.authorize(payment).await
     }
 
-    pub async fn void(&self, transaction_id: &str, deadline: Instant) -> Result<bool, PaymentError> {
-        self.client(deadline)
-            .await?
-            .void(transaction_id)
-            .await
-            .inspect_err(|error| self.reconsider_witness(error))
+    pub async fn void(&self, transaction_id: &str) -> Result<bool, PaymentError> {
+        self.client.void(transaction_id).await
     }
 
     pub async fn refund(
@@ -58,47 +54,31 @@ impl Bank {
         amount: Cents,
         deadline: Instant,
     ) -> Result<bool, PaymentError> {
-        let client = self.client(deadline).await?;
-        tokio::time::timeout_at(deadline.into(), client.refund(transaction_id, refund_id, amount))
+        tokio::time::timeout_at(deadline.into(), self.client.refund(transaction_id, refund_id, amount))
             .await
             .unwrap_or_else(|_| Err(PaymentError::Unknown("no answer by the deadline".into())))
-            .inspect_err(|error| self.reconsider_witness(error))
+    }
+
+    /// Whether the ledger says that it is not the shop's. It is asked only if it said so last time.
+    pub async fn is_foreign(&self) -> bool {
+        if self.client.was_foreign() {
+            self.learn_members().boxed().await;
+        }
+        self.client.was_foreign()
     }
 
     /// Follows the service's membership changes, forever.
     pub async fn follow_members(self) {
         loop {
-            let learn = async { self.client(Instant::now() + MEMBERS_INTERVAL).await?.learn_members().await };
-            if let Err(error) = learn.await {
-                tracing::debug!(%error, "can't list the financial service's members");
-                self.reconsider_witness(&error);
-            }
+            self.learn_members().await;
             tokio::time::sleep(MEMBERS_INTERVAL).await;
         }
     }
 
-    /// It has no witness if the shop has sold nothing yet, or its nodes predate the query.
-    async fn client(&self, deadline: Instant) -> Result<PaymentClient, PaymentError> {
-        let mut witness = self.witness.lock().clone();
-        if witness.is_none() {
-            let purchase = any_purchase(&self.customer, deadline).boxed().await;
-            let purchase = purchase.map_err(|error| PaymentError::NotDone(format!("no witness: {error}")))?;
-            witness = purchase.unwrap_or_default().map(|id| Uuid::from_bytes(id).to_string());
-            self.witness.lock().clone_from(&witness);
+    async fn learn_members(&self) {
+        if let Err(error) = self.current().client.learn_members().await {
+            tracing::debug!(%error, "can't list the financial service's members");
         }
-        Ok(self.client.with_witness(witness))
-    }
-
-    /// The ledger may have refused it because the shop was replaced since.
-    fn reconsider_witness(&self, error: &PaymentError) {
-        if matches!(error, PaymentError::NotDone(_)) {
-            *self.witness.lock() = None;
-        }
-    }
-
-    #[cfg(test)]
-    pub fn set_witness(&self, witness: &str) {
-        *self.witness.lock() = Some(witness.into());
     }
 }
 
@@ -116,7 +96,6 @@ mod tests {
         let address = frozen.local_addr().unwrap();
         let file = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
         let app = App::new(Role::Buyer, &file, None).unwrap();
-        app.payments.set_witness("paid");
         let error = app.payments.refund("t", "r", Cents(5), Instant::now()).await.unwrap_err();
         assert!(matches!(&error, PaymentError::Unknown(why) if why.ends_with("the deadline")), "{error}");
     }

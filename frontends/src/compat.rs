@@ -32,7 +32,7 @@ pub mod ledger_dump {
     /// # Errors
     /// The snapshot is corrupt or truncated, or a directory holds data: all stay as they were. Or the disk failed.
     pub fn restore(cluster: &agora_process::ClusterFile, body: impl Read) -> io::Result<()> {
-        agora_db_node::internal::restore_ledger(&cluster.into(), &mut agora_ledger::snapshot::postings(body))
+        agora_db_node::ledger::restore(cluster, &mut agora_ledger::snapshot::postings(body))
             .map_err(io::Error::other)
     }
 }

@@ -93,10 +93,17 @@ pub struct Databases {
 }
 
 impl Databases {
-    /// Clients that retry on overload until the deadline, for work that must not stop halfway.
+    /// Clients that retry on overload until the deadline, for work that must not stop halfway. They stay with the
+    /// current shop, so that such work never carries ids into one that was restored meanwhile.
     #[must_use]
     pub fn patient(&self) -> Self {
-        Databases { customer: self.customer.patient(), product: self.product.patient() }
+        Databases { customer: self.customer.patient().pinned(), product: self.product.patient().pinned() }
+    }
+
+    /// Fails if the product database is known not to be the shop's. A request that would write elsewhere first checks
+    /// this, since it could then only report an unknown outcome.
+    pub fn require_product(&self) -> Result<(), Problem> {
+        self.product.foreign_because().map_or(Ok(()), |why| Err(CallError::Unavailable(why).into()))
     }
 
     pub async fn change_customer(

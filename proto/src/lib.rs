@@ -59,6 +59,11 @@ pub mod admin {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.admin");
 }
+/// Conditions of a node that need an operator.
+pub mod alarm {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.alarm");
+}
 
 /// Client sessions and control entries, which both databases share.
 pub mod system {
@@ -79,6 +84,7 @@ pub mod keyword;
 pub mod limits;
 mod money;
 mod purpose;
+pub mod shop;
 mod silence;
 pub mod spreadsheet;
 pub mod text;

@@ -70,7 +70,7 @@ pub struct Injector {
     pub(super) ready_within: Duration,
     network: Option<Network>,
     disks: Disks,
-    timeline: Arc<Timeline>,
+    pub(super) timeline: Arc<Timeline>,
     /// Victims that have not recovered yet.
     pub(super) hit: Arc<Mutex<BTreeSet<String>>>,
     /// Victims whose fault is expected to make them exit.
@@ -315,7 +315,12 @@ impl Injector {
     }
 
     /// Waits until a victim is ready again, or until `stop`.
-    async fn recover(&self, fault: Fault, name: &str, stop: &CancellationToken) -> Result<(), InjectError> {
+    pub(super) async fn recover(
+        &self,
+        fault: Fault,
+        name: &str,
+        stop: &CancellationToken,
+    ) -> Result<(), InjectError> {
         let ready = async { self.cluster.wait_ready_of(&[name], self.ready_within).await };
         let Some(ready) = stop.run_until_cancelled(ready).await else { return Ok(()) };
         ready?;
@@ -357,7 +362,7 @@ impl Injector {
         Ok(())
     }
 
-    async fn kill(&self, name: &str) -> Result<(), SubjectError> {
+    pub(super) async fn kill(&self, name: &str) -> Result<(), SubjectError> {
         self.cluster.kill(name).await?;
         if !self.may_exit.lock().contains(name) {
             // Record a preceding crash now: the process may be restarted before `inspect` sees it.
@@ -391,7 +396,7 @@ impl Injector {
         written.map_err(|error| InjectError::Sabotage { process: name.to_owned(), error })
     }
 
-    async fn restart(&self, name: &str) -> Result<(), SubjectError> {
+    pub(super) async fn restart(&self, name: &str) -> Result<(), SubjectError> {
         let mut tries = 0;
         while let Err(error) = self.cluster.restart(name).await {
             tries += 1;

@@ -3,6 +3,7 @@
 pub(crate) mod disks;
 mod fault;
 mod injector;
+pub(crate) mod mishaps;
 mod plan;
 mod resize;
 mod schedule;

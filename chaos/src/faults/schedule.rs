@@ -1,5 +1,5 @@
-//! All plans of the command line. [`Kind`] and [`Fault`] are public and exhaustive, so `gray`, `power` and
-//! `membership` are refinements of `partitions`, `disks` and `replica-kill`, and a gray fault refines the nearest [`Fault`].
+//! All plans of the command line. [`Kind`] and [`Fault`] are public and exhaustive, so each further plan refines the
+//! nearest [`Kind`], and a gray fault or a mishap refines the nearest [`Fault`].
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,6 +15,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
+use super::mishaps::{self, Mishap};
 use super::{CustomerNodes, Fault, Kind, Plan, Reach, Step, Target};
 
 /// Longer than the progress check allows writes to stall.
@@ -32,13 +33,14 @@ pub(crate) enum PlanName {
     Gray,
     Power,
     Membership,
+    Mishaps,
 }
 
 impl ValueEnum for PlanName {
     fn value_variants<'a>() -> &'a [Self] {
         static ALL: LazyLock<Vec<PlanName>> = LazyLock::new(|| {
             let basic = Kind::value_variants().iter().copied().map(PlanName::Basic);
-            basic.chain([PlanName::Gray, PlanName::Power, PlanName::Membership]).collect()
+            basic.chain([PlanName::Gray, PlanName::Power, PlanName::Membership, PlanName::Mishaps]).collect()
         });
         &ALL
     }
@@ -57,6 +59,10 @@ impl ValueEnum for PlanName {
             PlanName::Membership => Some(PossibleValue::new("membership").help(
                 "Add and remove members of all three groups, while other members are killed, stopped and paused",
             )),
+            PlanName::Mishaps => Some(PossibleValue::new("mishaps").help(
+                "Empty a whole store, start a node with a stale file, put back old directories, flip bits and \
+                 delete directories; `health` must notice each",
+            )),
         }
     }
 }
@@ -74,6 +80,8 @@ pub(crate) struct Schedule {
     pub plan: Plan,
     /// One for each step of the plan `gray`; otherwise empty.
     pub gray: Vec<Gray>,
+    /// The same for the plan `mishaps`.
+    pub mishaps: Vec<Mishap>,
 }
 
 impl Schedule {
@@ -81,16 +89,22 @@ impl Schedule {
         let rng = &mut StdRng::seed_from_u64(seed);
         let (links, impossible) = (Links::default(), BTreeSet::new());
         let plan = |kind, steps| Plan { kind, seed, length, reach, links, impossible, steps };
-        let (plan, gray) = match name {
-            PlanName::Basic(kind) => (Plan::draw(kind, seed, length, customer, reach), Vec::new()),
-            PlanName::Power => (plan(Kind::Disks, power_steps(length, rng)), Vec::new()),
-            PlanName::Membership => (plan(Kind::ReplicaKill, membership_steps(length, rng)), Vec::new()),
+        let (mut gray, mut mishaps) = (Vec::new(), Vec::new());
+        let steps;
+        let plan = match name {
+            PlanName::Basic(kind) => Plan::draw(kind, seed, length, customer, reach),
+            PlanName::Power => plan(Kind::Disks, power_steps(length, rng)),
+            PlanName::Membership => plan(Kind::ReplicaKill, membership_steps(length, rng)),
             PlanName::Gray => {
-                let (steps, gray) = gray_steps(length, rng).into_iter().unzip();
-                (plan(Kind::Partitions, steps), gray)
+                (steps, gray) = gray_steps(length, rng).into_iter().unzip();
+                plan(Kind::Partitions, steps)
+            }
+            PlanName::Mishaps => {
+                (steps, mishaps) = mishaps::steps(length, rng).into_iter().unzip();
+                plan(Kind::Disks, steps)
             }
         };
-        Schedule { name, plan, gray }
+        Schedule { name, plan, gray, mishaps }
     }
 
     /// The plan's JSON for the report.
@@ -99,6 +113,9 @@ impl Schedule {
         plan["kind"] = self.name.to_string().into();
         for (index, gray) in self.gray.iter().enumerate() {
             plan["steps"][index]["gray"] = gray.name().into();
+        }
+        for (index, mishap) in self.mishaps.iter().enumerate() {
+            plan["steps"][index]["mishap"] = mishap.name().into();
         }
         Ok(plan)
     }
@@ -210,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_seed_decides_and_the_shortest_plan_has_a_fault() {
-        for name in [PlanName::Gray, PlanName::Power] {
+        for name in [PlanName::Gray, PlanName::Power, PlanName::Mishaps] {
             assert_eq!(draw(name, 7, 60), draw(name, 7, 60));
             assert_ne!(draw(name, 7, 60).plan.steps, draw(name, 8, 60).plan.steps);
             assert!(!draw(name, 7, 1).plan.steps.is_empty());

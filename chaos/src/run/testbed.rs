@@ -12,7 +12,7 @@ use anyhow::Context;
 use crate::arguments::RunArguments;
 use crate::collect::{Balances, Collector};
 use crate::faults::disks::Mounted;
-use crate::faults::{Network, Plan, PlanName};
+use crate::faults::{Network, Plan, PlanName, mishaps};
 use crate::subject::Subject;
 
 /// Time limit for an existing cluster to be ready before the run.
@@ -85,6 +85,9 @@ impl Testbed {
         options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
         options.config.links = plan.links.clone();
+        if arguments.plan == PlanName::Mishaps {
+            mishaps::configure(&mut options.config);
+        }
         if arguments.tls {
             options.enable_tls(&data.join("tls"))?;
         }

@@ -27,9 +27,9 @@ impl Permit {
 
     /// Exclusive for a run with `--tls` or a plan that breaks links or disks.
     pub fn for_run(arguments: &[&str]) -> Permit {
-        let is_heavy = arguments
-            .iter()
-            .any(|argument| matches!(*argument, "--tls" | "gray" | "partitions" | "everything" | "disks"));
+        let is_heavy = arguments.iter().any(|argument| {
+            matches!(*argument, "--tls" | "gray" | "partitions" | "everything" | "disks" | "mishaps")
+        });
         if is_heavy { Permit::exclusive() } else { Permit::shared() }
     }
 }

@@ -31,22 +31,39 @@ fn writes_continue_under_gray_faults_with_tls() {
     assert!(agora_process::ClusterFile::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
 }
 
+/// The violations of a run in which these nodes look healthy and refuse all writes for a while.
 #[cfg(feature = "sabotage")]
-#[test]
-#[ignore = "slow"]
-fn a_database_that_looks_healthy_and_commits_nothing_fails_the_progress_check() {
+fn stall(nodes: &[&str]) -> Vec<String> {
     let mut run = Run::start("--plan replica-kill --seconds 20 --no-power-cut", seed(), None);
     run.tool.wait_for_output("product term");
     let directory = run.data().join("sabotage");
     std::fs::create_dir_all(&directory).unwrap();
-    for node in 1..=5 {
-        std::fs::write(directory.join(format!("customer-{node}")), "refuse_writes=yes").unwrap();
+    for node in nodes {
+        std::fs::write(directory.join(node), "refuse_writes=yes").unwrap();
     }
     std::thread::sleep(std::time::Duration::from_secs(14));
     std::fs::remove_dir_all(directory).unwrap();
     let found = crate::run::violations(&run.ends_with(1));
-    let has = |words: &str| found.iter().any(|violation| violation.contains(words));
     assert!(found.iter().all(|violation| violation.starts_with("progress: ")), "{found:#?}");
+    found
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+#[ignore = "slow"]
+fn a_ledger_that_looks_healthy_and_takes_no_payment_fails_the_progress_check() {
+    let found = stall(&["financial", "financial-2", "financial-3"]);
+    let has = |words: &str| found.iter().any(|violation| violation.contains(words));
+    assert!(has("financial service acknowledged no") && has("financial service, through"), "{found:#?}");
+    assert!(!has("database acknowledged no"), "{found:#?}");
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+#[ignore = "slow"]
+fn a_database_that_looks_healthy_and_commits_nothing_fails_the_progress_check() {
+    let found = stall(&["customer-1", "customer-2", "customer-3", "customer-4", "customer-5"]);
+    let has = |words: &str| found.iter().any(|violation| violation.contains(words));
     assert!(has("customer database acknowledged no") && has("customer database, through"), "{found:#?}");
     assert!(!has("product database acknowledged no"), "{found:#?}");
 }

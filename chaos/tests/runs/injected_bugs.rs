@@ -6,9 +6,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::cpu::Permit;
+use crate::run::{Run, violations};
 use crate::seed;
 
 /// The readiness timeout of each attempt. It grows, or a busy machine would miss it every time.
@@ -82,7 +84,8 @@ fn run_sabotaged(
     more: &[&str],
 ) -> (Option<i32>, String, Value) {
     let directory = tempfile::tempdir().unwrap();
-    let _permit = Permit::shared();
+    // Beside another cluster, one behind link proxies makes too few calls to meet a bug.
+    let _permit = if plan == "partitions" { Permit::exclusive() } else { Permit::shared() };
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .env("AGORA_SABOTAGE", bug.unwrap_or_default())
         .args([
@@ -114,7 +117,7 @@ fn run_sabotaged(
 #[test]
 #[ignore = "slow"]
 fn stale_reads_are_found_within_twenty_seconds() {
-    assert_detected("stale-reads", "leaders", 20, &["prices", "units", "votes"]);
+    assert_detected("stale-reads", "partitions", 20, &["prices", "units", "votes"]);
 }
 
 #[test]
@@ -152,6 +155,20 @@ fn missing_deduplication_is_found_within_twenty_seconds() {
 fn leaked_reservations_are_found_within_ten_seconds() {
     // No final restart: a node that loads unbalanced books exits, and the checker could not read them.
     assert_detected_with("no-release", "frontends", 10, seed().., &["--no-power-cut"], &["books"]);
+}
+
+/// The plan begins by emptying a store, and this seed picks a database, whose wrong answers the history alone shows.
+#[test]
+#[ignore = "slow"]
+fn an_ignored_shop_identity_is_found_by_health_and_by_wrong_answers() {
+    let mut run = Run::start("--plan mishaps --seconds 5 --no-power-cut", 21, Some("ignore-shop-identity"));
+    // The final state is not needed, and the purchases that the bug has broken may never settle.
+    run.tool.wait_for_output("fault ended");
+    run.tool.signal(Signal::SIGINT);
+    let found = violations(&run.ends_with(1));
+    let has = |words: &str| found.iter().any(|violation| violation.contains(words));
+    assert!(has("empty-store: while it lasts, `health` exits 0"), "{found:#?}");
+    assert!(has("sessions: ") || has("prices: "), "{found:#?}");
 }
 
 fn is_power_cut(fault: Fault) -> bool {

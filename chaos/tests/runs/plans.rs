@@ -10,6 +10,7 @@ use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach, Target};
 use serde_json::Value;
 
 use crate::cpu::Permit;
+use crate::run::Run;
 use crate::seed;
 
 /// `seconds` must cover the plan's opening, which injects each of its faults once.
@@ -209,6 +210,16 @@ fn groups_may_be_resized_while_members_fail() {
             assert!(printed.contains(&format!("{change} {group}")), "{printed}");
         }
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn mishaps_are_noticed_and_give_no_wrong_answer() {
+    let report = Run::start("--plan mishaps --seconds 20 --tls", seed(), None).ends_with(0);
+    let wiped = timeline_entries(&report, "began").filter(|entry| entry["fault"] == "wipe");
+    let (groups, mishaps): (BTreeSet<_>, BTreeSet<_>) =
+        wiped.map(|entry| text(&entry["part"]).split_once(", ").unwrap()).unzip();
+    assert_eq!((groups.len(), mishaps.len()), (3, 6), "{groups:?}, {mishaps:?}");
 }
 
 #[test]

@@ -200,7 +200,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
         assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
         assert!(text.contains("All guarantees held") && text.contains("is killed"), "{text}");
     }
-    for plan in ["partitions", "gray", "power"] {
+    for plan in ["partitions", "gray", "power", "mishaps"] {
         assert_eq!(run(plan).await.unwrap().status.code(), Some(2), "its links and disks are out of reach");
     }
     cluster.wait_ready(READY_TIMEOUT).await.unwrap();

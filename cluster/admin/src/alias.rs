@@ -98,7 +98,7 @@ impl ClusterStatus {
             Condition::Elsewhere => node.ready,
             condition => condition == Condition::Up,
         };
-        self.processes.iter().filter(move |node| node.role == role && is_alive(node))
+        self.processes.iter().filter(move |node| node.role == role && !node.stray && is_alive(node))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Active checks for faults that a process does not report itself: a write through each node, its links to
-//! its peers, a new TLS handshake, and whether the ledger is the shop's.
+//! its peers, a new TLS handshake, its alarms, and whether its group is the shop's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_net::{Usage, Validity};
@@ -10,12 +10,19 @@ use agora_process::{Role, Tls};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
 use futures::future::{join, join_all};
 
+use crate::discovery::{add_unlisted_voters, unprobed_voters};
 use crate::prober::{Checksums, Prober};
-use crate::status::{ClusterStatus, Condition, ProcessStatus};
+use crate::status::{Alarm, ClusterStatus, Condition, ProcessStatus};
+use crate::survey::Survey;
 use crate::tls;
 
 /// Followers learn of a commit and publish their position within this time.
 const SETTLE: Duration = Duration::from_millis(200);
+const UNLISTED: &str = "still a voter, but missing from the cluster file and not answering; \
+                        put it back into the file, and then start it or run `agora remove-node`";
+const UNADOPTED: &str = "no shop identity yet; check that the nodes of each store can reach the other stores";
+/// The cluster version from which a store records its shop.
+const IDENTITY_VERSION: u32 = 9;
 
 /// The results of the checks.
 #[derive(Debug, Default)]
@@ -29,6 +36,7 @@ struct Checked {
     /// `None` if no write was tried.
     write: Option<ProbeWriteReply>,
     inspection: Inspection,
+    alarms: Vec<Alarm>,
     /// Overrides the process's own claim to be ready.
     fault: Option<String>,
     /// A lesser problem, or the reason why a check was skipped.
@@ -39,7 +47,8 @@ struct Checked {
 }
 
 impl Checkup {
-    /// Also corrects `status`: a process that fails a write or presents an invalid certificate is not ready.
+    /// Also corrects `status`: a process that fails a write, presents an invalid certificate or does not serve the shop
+    /// is not ready. Voters that it lacks are added.
     #[doc(hidden)]
     pub async fn full(config: &ClusterConfig, status: &mut ClusterStatus) -> Checkup {
         let mut admin = Checked::default();
@@ -51,6 +60,7 @@ impl Checkup {
         let mut processes = BTreeMap::new();
         // If it fails, `admin.error` says why.
         if let Ok(prober) = Prober::for_cluster(config) {
+            add_unlisted_voters(&prober, &mut config.clone(), status).await;
             let is_node = |process: &ProcessStatus| process.syncs.is_some() && admin.error.is_none();
             let all = join_all(status.processes.iter().map(async |process| {
                 let mut checked = Checked::default();
@@ -63,26 +73,46 @@ impl Checkup {
                 if is_node(process) && checked.fault.is_none() {
                     checked.check_node(&prober, process).await;
                 }
-                if process.role == Role::Financial && checked.write.is_some() && checked.fault.is_none() {
-                    checked.check_ledger(&prober, config, process).await;
+                if process.role.is_group()
+                    && !process.answers()
+                    && config.find(process.role, &process.name).is_err()
+                {
+                    checked.error = Some(UNLISTED.into());
                 }
                 checked
-            }))
-            .await;
+            }));
+            let (all, survey) = join(all, Survey::of_status(&prober, status)).await;
             if all.iter().filter_map(|checked| checked.write.as_ref()).any(|write| !write.cached) {
                 refresh(&prober, status).await;
             }
-            for (process, checked) in status.processes.iter_mut().zip(all) {
+            for (process, mut checked) in status.processes.iter_mut().zip(all) {
+                if !checked.alarms.is_empty() {
+                    process.set_alarms(checked.alarms);
+                }
+                survey.correct(process);
+                checked.alarms = process.alarms.clone();
                 if checked.fault.is_some() {
                     (process.ready, process.not_ready_because) = (false, checked.fault.clone());
                 }
                 processes.insert(process.name.clone(), checked);
             }
+            for name in unadopted(status) {
+                processes.entry(name).or_default().warnings.push(UNADOPTED.into());
+            }
+            for name in
+                Role::GROUPS.into_iter().flat_map(|role| voters_without_address(status, &survey, role))
+            {
+                processes.insert(name, Checked { error: Some(UNLISTED.into()), ..Checked::default() });
+            }
         }
-        // Links to processes that are already reported as down would only add noise.
-        let answers = |name: &str| status.processes.iter().any(|it| it.name == name && it.applied.is_some());
-        for checked in processes.values_mut() {
-            checked.inspection.unreachable.retain(|link| answers(&link.member));
+        // Links to processes that are already reported would only add noise.
+        let answers = |name: &str| {
+            status.processes.iter().any(|it| {
+                it.name == name && it.applied.is_some() && !it.stray && it.lasting_alarm().is_none()
+            })
+        };
+        for (name, checked) in &mut processes {
+            checked.inspection.unreachable.retain(|link| answers(name) && answers(&link.member));
         }
         processes.entry(Tls::ADMIN.into()).or_insert(admin);
         Checkup { processes }
@@ -118,6 +148,10 @@ impl Checkup {
     /// An epoch or a term, as its leader recorded it.
     pub fn era(&self, leader: &str, number: u64) -> Option<&Era> {
         self.processes.get(leader)?.inspection.eras.iter().rfind(|era| era.number == number)
+    }
+
+    pub(crate) fn alarms(&self) -> Vec<String> {
+        self.grouped(|checked| checked.alarms.iter().map(|alarm| alarm.detail.clone()).collect())
     }
 
     /// Broken links, and checks that could not be made.
@@ -174,12 +208,6 @@ impl Checked {
         }
     }
 
-    async fn check_ledger(&mut self, prober: &Prober, config: &ClusterConfig, member: &ProcessStatus) {
-        if let Some(witness) = prober.any_purchase(config, crate::prober::PROBE_TIMEOUT).await {
-            self.fault = prober.ledger_refuses(&member.address, &witness).await;
-        }
-    }
-
     async fn check_node(&mut self, prober: &Prober, node: &ProcessStatus) {
         if node.ready {
             match prober.probe_write(node.role, &node.address).await {
@@ -192,6 +220,10 @@ impl Checked {
             let finding = if write.progressed { &mut self.error } else { &mut self.fault };
             *finding = Some(format!("a test write failed: {}", write.error));
         }
+        match prober.alarms(node.role, &node.address).await {
+            Ok(alarms) => self.alarms = alarms,
+            Err(why) => _ = self.error.get_or_insert(format!("can't read its alarms: {why}")),
+        }
         self.inspection = prober.inspect(node.role, &node.address).await.unwrap_or_default();
         self.warnings
             .extend(Some(self.inspection.disk_warning.clone()).filter(|warning| !warning.is_empty()));
@@ -199,6 +231,26 @@ impl Checked {
             self.error.get_or_insert("refusing new work until a majority has disk space again".into());
         }
     }
+}
+
+/// The customer group knows the names and addresses of its first members only from the cluster file. The shop's record
+/// has their names, but also those of removed nodes, so it is used only if it leaves no doubt.
+fn voters_without_address(status: &ClusterStatus, survey: &Survey, role: Role) -> Vec<String> {
+    let voters = unprobed_voters(status, role);
+    let holders = survey.described(role).filter_map(|(_, node)| node.record.as_ref()?.holder(node.store()));
+    let mut names: BTreeSet<_> = holders.flat_map(|holder| holder.names.clone()).collect();
+    names.retain(|name| !name.is_empty() && status.of_role(role).all(|node| node.name != *name));
+    match names.len() == voters.len() {
+        true => names.into_iter().collect(),
+        false => voters.iter().map(|voter| format!("{voter} of the {role} group")).collect(),
+    }
+}
+
+/// The nodes that serve without a shop identity, although no cluster version holds it back.
+fn unadopted(status: &ClusterStatus) -> Vec<String> {
+    let nodes = || status.processes.iter().filter(|node| node.role.is_group() && node.ready);
+    let is_upgraded = nodes().all(|node| node.cluster_version >= Some(IDENTITY_VERSION));
+    nodes().filter(|node| is_upgraded && node.shop.is_none()).map(|node| node.name.clone()).collect()
 }
 
 fn may_answer(process: &ProcessStatus) -> bool {
@@ -235,4 +287,19 @@ pub fn group_remarks<'a>(remarks: impl Iterator<Item = (&'a str, String)>) -> Ve
     let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     remarks.for_each(|(name, remark)| names.entry(remark).or_default().push(name));
     names.iter().map(|(remark, names)| format!("{}: {remark}", names.join(", "))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_identity_counts_once_the_upgrade_is_complete() {
+        let found = |version, shop: Option<&str>| {
+            let mut node = ProcessStatus::new("p", Role::Product, ([127, 0, 0, 1], 1).into());
+            (node.ready, node.cluster_version, node.shop) = (true, Some(version), shop.map(Into::into));
+            unadopted(&ClusterStatus { cluster: "c".into(), data: "d".into(), processes: vec![node] }).len()
+        };
+        assert_eq!([found(8, None), found(9, None), found(9, Some("1"))], [0, 1, 0]);
+    }
 }

@@ -1,33 +1,53 @@
 //! Records membership changes in a cluster file, and merges them into an older copy.
 
+use std::fs::{File, TryLockError};
 use std::path::Path;
+use std::time::Duration;
 
 use agora_net::HostPort;
 use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_process::{ClusterFileError, Role};
 use agora_proto::database::RaftMember;
+use tokio::time::{Instant, sleep};
 
 use crate::error::ClusterError;
 use crate::ports;
 
 /// The broadcast keeps sets of member ids in 64 bits.
 const CUSTOMER_IDS: usize = 64;
+/// A command holds the lock for one read and one write.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Replaces a cluster file atomically and durably.
 pub fn write_file(config: &ClusterConfig, path: &Path) -> Result<(), ClusterError> {
     let text = config.to_toml()?;
     let new = path.with_extension("toml.new");
     let write = || -> std::io::Result<()> {
-        let mut written = std::fs::File::create(&new)?;
+        let mut written = File::create(&new)?;
         std::io::Write::write_all(&mut written, text.as_bytes())?;
         written.sync_all()?;
         std::fs::rename(&new, path)?;
         match path.parent() {
-            Some(directory) => std::fs::File::open(directory)?.sync_all(),
+            Some(directory) => File::open(directory)?.sync_all(),
             None => Ok(()),
         }
     };
     write().map_err(ClusterError::io("write", path))
+}
+
+/// Keeps other commands from rewriting a cluster file until the result is dropped, where its file system has locks.
+/// The lock is on the directory, because each rewrite replaces the file.
+pub(crate) async fn lock(path: &Path) -> Result<File, ClusterError> {
+    let directory = File::open(path.parent().unwrap_or(path)).map_err(ClusterError::io("lock", path))?;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    while matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
+        if Instant::now() >= deadline {
+            return Err(ClusterError::ChangeUnderWay);
+        }
+        sleep(LOCK_INTERVAL).await;
+    }
+    Ok(directory)
 }
 
 /// Merges into `given` the newer membership changes and moves that its data directory's own file records.
@@ -64,7 +84,7 @@ pub fn with_recorded_changes(given: ClusterConfig) -> Result<ClusterConfig, Clus
     }
 }
 
-fn with_recorded_moves(given: ClusterConfig, own: &ClusterConfig) -> ClusterConfig {
+pub(crate) fn with_recorded_moves(given: ClusterConfig, own: &ClusterConfig) -> ClusterConfig {
     let moved = own.customer.iter().map(|node| (node, own.moves_of(&node.name)));
     moved.fold(given, |given, (node, moves)| {
         let is_there = given.customer.iter().any(|other| other.name == node.name);

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use agora_db_client::internal::any_purchase;
 use agora_net::{Address, AddressError, HostPort, Validity};
 use agora_process::{ClusterFile, ClusterFileError, FreePorts, Role, Tls};
 use agora_proto::database::{MovedMember, RaftMember};
@@ -262,7 +263,9 @@ impl Prober {
 
     /// Some completed purchase, if there is one and the customer database answers.
     pub async fn witness(&self, file: &ClusterFile, timeout: Duration) -> Option<String> {
-        self.any_purchase(&file.into(), timeout).await
+        let customer = self.access.database(&file.into(), Role::Customer);
+        let purchase = any_purchase(&customer, Instant::now() + timeout).await.ok()?.ok()??;
+        Some(uuid::Uuid::from_bytes(purchase).to_string())
     }
 }
 

@@ -8,7 +8,7 @@ use agora_proto::database::{MovedMember, RaftMember};
 use futures::future::join_all;
 
 use crate::prober::{Checksums, Prober};
-use crate::status::{ClusterStatus, Condition, ProcessStatus};
+use crate::status::{ClusterStatus, Condition, ProcessStatus, name_of};
 
 /// Probes all processes, including nodes that were moved or added since the file was written.
 pub async fn discover(
@@ -16,32 +16,44 @@ pub async fn discover(
     checksums: Checksums,
 ) -> Result<ClusterStatus, ClusterFileError> {
     let prober = Prober::for_cluster(&config)?;
-    let status = probe_following_moves(&prober, &mut config, checksums).await;
-    let listed = config.processes().count();
-    for role in Role::GROUPS {
-        list_unlisted_voters(&prober, &mut config, &status, role).await;
+    let mut status = probe_following_moves(&prober, &mut config, checksums).await;
+    let listed = status.processes.len();
+    add_unlisted_voters(&prober, &mut config, &mut status).await;
+    if checksums != Checksums::Skip && status.processes.len() > listed {
+        // Checksums can be compared only if all nodes are asked at once.
+        status = probe_following_moves(&prober, &mut config, checksums).await;
     }
-    if config.processes().count() == listed {
-        return Ok(status);
-    }
-    Ok(probe_following_moves(&prober, &mut config, checksums).await)
+    Ok(status)
 }
 
-/// Adds to `config` the voters that `status` names, but has not probed.
-pub(crate) async fn list_unlisted_voters(
+/// Probes the voters that `status` names but lacks, and adds them to it and to `config`.
+pub(crate) async fn add_unlisted_voters(
     prober: &Prober,
     config: &mut ClusterConfig,
-    status: &ClusterStatus,
-    role: Role,
+    status: &mut ClusterStatus,
 ) {
-    let mut unlisted = status.members(role);
-    unlisted.retain(|name| status.of_role(role).all(|node| node.name != *name));
-    if !unlisted.is_empty() {
+    for role in Role::GROUPS {
+        let unlisted = unprobed_voters(status, role);
+        if unlisted.is_empty() {
+            continue;
+        }
         let mut members = prober.known_members(config, role).await;
-        members.retain(|member| unlisted.contains(member.name.as_str()));
+        members.iter_mut().for_each(|member| member.name = name_of(member));
+        members.retain(|member| unlisted.contains(&member.name));
         members.sort_by(|one, other| one.name.cmp(&other.name));
         list_members(config, role, &members);
+        // The listed nodes are probed again, since they know where the others have moved.
+        let all = probe_following_moves(prober, config, Checksums::Skip).await;
+        let added: Vec<_> = all.of_role(role).filter(|node| unlisted.contains(&node.name)).cloned().collect();
+        let end = status.processes.iter().rposition(|node| node.role == role).map_or(0, |last| last + 1);
+        status.processes.splice(end..end, added);
     }
+}
+
+/// The voters that `status` names, but has no process for.
+pub(crate) fn unprobed_voters(status: &ClusterStatus, role: Role) -> Vec<String> {
+    let voters = status.voters(role).into_iter().flatten();
+    voters.filter(|name| status.of_role(role).all(|node| node.name != **name)).cloned().collect()
 }
 
 /// Adds the members that `config` lacks, so that they can be probed. It does not record their member ids.

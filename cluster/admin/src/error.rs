@@ -108,10 +108,7 @@ pub enum ClusterError {
         name: String,
     },
     /// Without this node its group has no majority.
-    #[error(
-        "{name} can't be replaced now: of its group's {members} nodes only {ready} others are ready, so \
-         no majority would be left"
-    )]
+    #[error("{name} can't be replaced now: {}", needed_because(*ready, *members))]
     GroupNeedsIt {
         /// The node.
         name: String,
@@ -409,6 +406,20 @@ fn list(taken: &[Taken]) -> String {
         shown.push(format!("and {} more (another --base-port shifts them all)", taken.len() - SHOWN));
     }
     shown.join("; ")
+}
+
+fn needed_because(ready: usize, members: usize) -> String {
+    match members {
+        1 => "it is its group's only member, so no other node has its data. If the group has grown, use the current \
+              cluster file. Otherwise try `agora backup` while it still runs, and `agora restore` the latest backup. Or \
+              start it on an empty directory, and run `agora recover financial` for a ledger, or `agora recover \
+              customer|product --accept-loss` to go on without the data"
+            .into(),
+        _ => format!(
+            "of its group's {members} nodes only {ready} others are ready, so no majority would be left; \
+             `agora health` says what to do"
+        ),
+    }
 }
 
 fn paused_now(paused: &[String]) -> String {

@@ -9,15 +9,17 @@ use std::time::Duration;
 use agora_net::HostPort;
 use agora_process::Role;
 use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_proto::alarm::Kind;
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::{ChangeSeatRequest, RaftMember};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster_file::without_node;
-use crate::discovery::{list_unlisted_voters, probe_following_moves};
+use crate::discovery::add_unlisted_voters;
 use crate::error::{ClusterError, reported};
-use crate::prober::{Checksums, Prober};
-use crate::status::ClusterStatus;
+use crate::prober::Prober;
+use crate::status::{ClusterStatus, ProcessStatus};
+use crate::survey::Survey;
 
 /// Time limit for a membership change to commit.
 pub const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -71,25 +73,38 @@ impl Group<'_> {
 
     /// Checks that the other nodes form a quorum, so that wiping this one loses nothing.
     pub async fn check_quorum_without(&self, name: &str, status: &ClusterStatus) -> Result<(), ClusterError> {
-        let listed = status.of_role(self.role).filter(|node| node.name != name && node.ready).count();
-        let (ready, members) = (listed + self.ready_unlisted(status).await, status.group_size(self.role));
+        let mut status = status.clone();
+        add_unlisted_voters(self.prober, &mut ClusterConfig::clone(&self.config), &mut status).await;
+        let survey = Survey::of_status(self.prober, &status).await;
+        status.processes.iter_mut().for_each(|node| node.stray |= survey.stray_because(&node.name).is_some());
+        let others: Vec<_> =
+            status.of_role(self.role).filter(|node| node.name != name && !node.stray).collect();
+        let (ready, members) = (self.count_voting(&others).await, status.group_size(self.role));
         match ready > members / 2 {
             true => Ok(()),
             false => Err(ClusterError::GroupNeedsIt { name: name.to_owned(), ready, members }),
         }
     }
 
-    /// Counts the ready voters that were added through another machine's file.
-    async fn ready_unlisted(&self, status: &ClusterStatus) -> usize {
-        let mut config = ClusterConfig::clone(&self.config);
-        list_unlisted_voters(self.prober, &mut config, status, self.role).await;
-        if config == *self.config {
-            return 0;
-        }
-        // The listed nodes are probed again, since they know where the others have moved.
-        let all = probe_following_moves(self.prober, &mut config, Checksums::Skip).await;
-        let listed = self.config.endpoints(self.role).len();
-        all.of_role(self.role).skip(listed).filter(|node| node.ready).count()
+    /// A node whose directory is corrupt or deleted is not ready, but votes for as long as its peers reach it. Such
+    /// nodes count only beside one that can send a snapshot.
+    async fn count_voting(&self, nodes: &[&ProcessStatus]) -> usize {
+        let is_impaired = |node: &ProcessStatus| {
+            let takes_part =
+                node.leader.is_some() || (node.roster.is_some() && node.outside_because.is_none());
+            let is_learner = node.learners.iter().flatten().any(|name| *name == node.name);
+            node.lasting_alarm().is_some() && !node.has(Kind::Stuck) && takes_part && !is_learner
+        };
+        let is_source = |node: &ProcessStatus| node.ready || (is_impaired(node) && !node.has(Kind::Damaged));
+        let Some(source) = nodes.iter().find(|node| is_source(node)) else { return 0 };
+        let links = self.prober.inspect(self.role, &source.address).await;
+        let is_linked = |name: &String| {
+            source.voters.as_ref().is_none_or(|voters| voters.contains(name))
+                && links
+                    .as_ref()
+                    .is_some_and(|links| links.unreachable.iter().all(|link| link.member != *name))
+        };
+        nodes.iter().filter(|node| node.ready || (is_impaired(node) && is_linked(&node.name))).count()
     }
 
     /// Checks that peers could reach a node at `to`, and that no process has that address.
@@ -115,7 +130,7 @@ impl Group<'_> {
             let nodes = self.config.endpoints(self.role).iter().filter(|node| !(self.is_stopped)(&node.name));
             nodes.map(|node| (node.name.clone(), node.address.clone())).collect()
         };
-        propose(self.prober, self.role, running, request, within).await
+        propose_in(Some(&self.config), self.prober, self.role, running, request, within).await
     }
 }
 
@@ -157,13 +172,38 @@ pub async fn propose(
     request: ChangeSeatRequest,
     within: Duration,
 ) -> Result<(), ClusterError> {
+    propose_in(None, prober, role, nodes, request, within).await
+}
+
+/// With a cluster file, it skips stray nodes. Those that know that they are stray refuse anyway.
+async fn propose_in(
+    config: Option<&ClusterConfig>,
+    prober: &Prober,
+    role: Role,
+    nodes: impl Fn() -> Vec<(String, HostPort)>,
+    request: ChangeSeatRequest,
+    within: Duration,
+) -> Result<(), ClusterError> {
     let (name, what) = (request.name.clone(), if request.remove { "removed from" } else { "added to" });
     let (until, mut why) = (Instant::now() + within, "none of its nodes is running".to_owned());
+    let mut may_commit = false;
     while Instant::now() < until {
+        let survey = match config {
+            Some(config) => Survey::take(prober, config).await,
+            None => Survey::default(),
+        };
+        if let Some(why) = survey.foreign_because(role).filter(|_| !may_commit) {
+            return Err(ClusterError::GroupRefuses { name, what, why });
+        }
         for (node, address) in nodes() {
             if node == name || Instant::now() >= until {
                 continue;
             }
+            if let Some(reason) = survey.stray_because(&node).or_else(|| survey.silent_because(&node)) {
+                why = format!("{node}: {reason}");
+                continue;
+            }
+            may_commit = true;
             why = match prober.change_seat(role, &address, request.clone()).await {
                 Ok(reply) => match reply.outcome() {
                     Outcome::Done | Outcome::Learning => return Ok(()),

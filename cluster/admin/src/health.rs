@@ -1,10 +1,15 @@
 //! Derives the cluster's health, and remedies, from its status.
 
 use agora_process::Role;
+use agora_proto::alarm::Kind;
 use serde::Serialize;
 
-use crate::checkup::Checkup;
+use crate::checkup::{Checkup, group_remarks};
+use crate::discovery::unprobed_voters;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};
+
+const NO_MEMBER: &str = "removed from its group, or never added, but listed in this cluster file; \
+                         use the current file and stop it for good, or run `agora add-node` if it is new";
 
 /// The severity. Its value is the exit status of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -36,11 +41,15 @@ impl Health {
     /// Evaluates a status and its active checks.
     #[doc(hidden)]
     pub fn evaluate(status: &ClusterStatus, checkup: &Checkup) -> Self {
-        let stalls = Role::GROUPS.map(|role| stall(status, checkup, role));
-        let databases = Role::GROUPS.map(|role| database(status, checkup, role));
-        let tiers = [Role::Seller, Role::Buyer].map(|role| tier(status, checkup, role));
-        let mut found: Vec<_> = stalls.into_iter().chain(databases).chain(tiers).flatten().collect();
-        found.extend(checkup.problems().into_iter().map(|problem| (Level::Degraded, problem)));
+        let mut found = Vec::new();
+        for check in [last_copy, foreign, stall, database] {
+            found.extend(Role::GROUPS.into_iter().filter_map(|role| check(status, checkup, role)));
+        }
+        found.extend([Role::Seller, Role::Buyer].into_iter().filter_map(|role| tier(status, checkup, role)));
+        let removed = status.processes.iter().filter(|node| status.is_no_member(node));
+        let removed = group_remarks(removed.map(|node| (node.name.as_str(), NO_MEMBER.into())));
+        let remarks = [checkup.alarms(), removed, checkup.problems()].concat();
+        found.extend(remarks.into_iter().map(|problem| (Level::Degraded, problem)));
         found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
         let level = found.first().map_or(Level::Healthy, |(level, _)| *level);
         Health {
@@ -74,7 +83,9 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
     let all = status.group_size(role);
     let down: Vec<_> =
         status.of_role(role).filter(votes).filter(|node| node.applied.is_none() && !node.ready).collect();
-    let (up, needed) = (all.saturating_sub(down.len()), all / 2 + 1);
+    // A stray node is no help to the shop's group. If only such nodes answer, the quorum in question is theirs.
+    let strays = status.of_role(role).filter(votes).filter(|node| node.stray && voters.is_some()).count();
+    let (up, needed) = (all.saturating_sub(down.len() + strays), all / 2 + 1);
     // A lone financial service is simply up or down.
     (up < needed && all > usize::from(role == Role::Financial)).then(|| {
         let verb = if down.iter().any(|node| checkup.fails_tls(node)) {
@@ -85,9 +96,12 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
             "restart"
         };
         let (more, names) = (needed - up, names(&down));
+        let remedy = match more <= down.len() {
+            true => format!("{verb} at least {more} of {names}"),
+            false => "start the stray nodes on their own data, or run `agora recover NODE --into DIR`".into(),
+        };
         format!(
-            "{}: quorum lost, {up} of {all} nodes answer and it needs {needed}; \
-             {verb} at least {more} of {names}",
+            "{}: quorum lost, {up} of {all} nodes answer and it needs {needed}; {remedy}",
             tier_name(role)
         )
     })
@@ -103,6 +117,24 @@ pub fn waits_for_database(status: &ClusterStatus, checkup: &Checkup, process: &P
         && (is_out(Role::Customer) || is_out(Role::Product))
 }
 
+/// A group whose data may exist only in running processes.
+fn last_copy(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, String)> {
+    let deleted: Vec<_> =
+        status.of_role(role).filter(|node| node.has(Kind::Deleted) && !node.stray).collect();
+    let level =
+        if status.of_role(role).any(|node| node.ready) { Level::Degraded } else { Level::Unavailable };
+    let remedy = format!("back up now, and until then keep {} running", names(&deleted));
+    (!deleted.is_empty()).then(|| (level, format!("{}: directories were deleted; {remedy}", tier_name(role))))
+}
+
+/// A store of which only stray nodes answer. Their alarms give the remedy, since it depends on whether the shop's own
+/// group runs elsewhere.
+fn foreign(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, String)> {
+    let mut answering = status.of_role(role).filter(|node| node.answers()).peekable();
+    (answering.peek().is_some() && answering.all(|node| node.stray))
+        .then(|| (Level::Unavailable, format!("{}: not the shop's, so it serves nobody", tier_name(role))))
+}
+
 /// A group that has a quorum of live nodes, and yet makes no progress.
 fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
     let nodes = || status.of_role(role);
@@ -110,10 +142,12 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
     // Older nodes and those with a bad certificate are not probed, and may be committing.
     let unknown = nodes().filter(|node| node.ready || checkup.fails_tls(node)).count();
     let is_stalled = match writes.as_slice() {
-        [] => unknown == 0 && nodes().any(|node| node.applied.is_some()),
+        [] => unknown == 0 && nodes().any(|node| node.applied.is_some() && node.lasting_alarm().is_none()),
         writes => unknown <= status.group_size(role) / 2 && writes.iter().all(|write| !write.progressed),
     };
-    (is_stalled && lost_quorum(status, checkup, role).is_none()).then(|| {
+    // `lost_quorum` takes the voters that could not be asked for live ones.
+    let is_unexplained = unknown > 0 || unprobed_voters(status, role).is_empty();
+    (is_stalled && is_unexplained && lost_quorum(status, checkup, role).is_none()).then(|| {
         (Level::Unavailable, format!("{}: commits nothing, although a quorum answers", tier_name(role)))
     })
 }
@@ -127,6 +161,7 @@ fn database(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Le
 fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = status
         .of_role(role)
+        .filter(|process| !status.is_no_member(process))
         .partition(|process| process.ready || waits_for_database(status, checkup, process));
     let remedy = |process: &ProcessStatus| match process.condition {
         Condition::Dead => "restart",
@@ -161,6 +196,7 @@ fn names(processes: &[&ProcessStatus]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::status::Alarm;
 
     #[test]
     fn a_reason_that_mentions_tls_is_not_a_tls_failure() {
@@ -169,5 +205,64 @@ mod tests {
         let status = ClusterStatus { cluster: "test".into(), data: "data".into(), processes: vec![node] };
         let why = lost_quorum(&status, &Checkup::default(), Role::Product).unwrap();
         assert!(why.ends_with("restart at least 1 of product-1"), "{why}");
+    }
+
+    /// Product nodes `a`, `b` and `c`, which are the voters, after a change to each.
+    fn group(change: impl Fn(&mut ProcessStatus)) -> ClusterStatus {
+        let node = |name: &str| {
+            let mut node = ProcessStatus::new(name, Role::Product, ([127, 0, 0, 1], 1).into());
+            node.set_condition(Condition::Up);
+            (node.ready, node.applied) = (true, Some(9));
+            node.voters = Some(["a", "b", "c"].map(Into::into).into());
+            change(&mut node);
+            node
+        };
+        ClusterStatus {
+            cluster: "test".into(),
+            data: "data".into(),
+            processes: ["a", "b", "c"].map(node).into(),
+        }
+    }
+
+    fn raise(node: &mut ProcessStatus, kind: Kind) {
+        node.ready = false;
+        node.set_alarms(vec![Alarm::new(kind, "why".into())]);
+    }
+
+    fn verdict(status: &ClusterStatus) -> (Level, String) {
+        let health = Health::evaluate(status, &Checkup::default());
+        (health.level, health.problems.join("\n"))
+    }
+
+    #[test]
+    fn an_alarm_on_a_whole_group_comes_first_and_no_restart_is_advised() {
+        for (kind, headline) in
+            [(Kind::Foreign, "not the shop's"), (Kind::Deleted, "directories were deleted; back up now")]
+        {
+            let (level, problems) = verdict(&group(|node| raise(node, kind)));
+            assert!(
+                level == Level::Unavailable && problems.starts_with(&format!("product database: {headline}")),
+                "{problems}"
+            );
+            assert!(!problems.contains("restart") && !problems.contains("commits nothing"), "{problems}");
+        }
+    }
+
+    #[test]
+    fn a_stray_node_neither_names_the_voters_nor_counts_towards_their_quorum() {
+        let mut status = group(|_| {});
+        let stray = &mut status.processes[0];
+        raise(stray, Kind::Foreign);
+        (stray.applied, stray.voters) = (Some(99), Some(vec!["a".into()]));
+        assert_eq!(verdict(&status), (Level::Degraded, "product database: 2 of 3 ready; check a".into()));
+        status.processes[2] = ProcessStatus::new("c", Role::Product, ([127, 0, 0, 1], 1).into());
+        assert!(verdict(&status).1.ends_with("1 of 3 nodes answer and it needs 2; restart at least 1 of c"));
+    }
+
+    #[test]
+    fn a_removed_node_is_not_to_be_restarted() {
+        let mut status = group(|_| {});
+        status.processes.push(ProcessStatus::new("d", Role::Product, ([127, 0, 0, 1], 1).into()));
+        assert_eq!(verdict(&status), (Level::Degraded, format!("d: {NO_MEMBER}")));
     }
 }

@@ -3,6 +3,7 @@
 //! - Status: [`discover`] probes the processes, [`Checkup`] adds active checks, [`Health`] evaluates both, and
 //!   [`compare`] verifies that replicas agree.
 //! - Membership: [`Members`] adds, removes and replaces nodes.
+//! - Identity: `survey` tells the shop's groups from stray ones, and `takeover` makes a group the shop's.
 //! - Setup: [`addresses`] and [`certificates`].
 //!
 //! Backups need the servers' storage formats, and so are a separate crate, `agora-backup`.
@@ -20,6 +21,8 @@ mod members;
 mod ports;
 mod prober;
 mod status;
+mod survey;
+mod takeover;
 mod terminal;
 mod tls;
 mod verify;
@@ -81,8 +84,11 @@ pub mod internal {
         belongs_here, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
         wildcard,
     };
-    pub use crate::prober::{ledger_refusal, reported_members};
-    pub use crate::status::{ClusterStatus, ProcessStatus};
+    pub use crate::prober::reported_members;
+    pub use crate::status::{Alarm, ClusterStatus, ProcessStatus};
+    pub use crate::survey::Survey;
+    pub use crate::takeover::Takeover;
+    pub use crate::terminal::divert_notes;
     pub use crate::tls::{issue_all, on_disk, provide};
     pub use crate::verify::compare;
 }

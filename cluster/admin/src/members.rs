@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use tokio::time::{Instant, sleep};
 
 use crate::alias::Alias;
-use crate::cluster_file::{NewNode, new_node, write_file};
+use crate::cluster_file::{NewNode, lock, new_node, with_recorded_moves, without_node, write_file};
 use crate::data_directory::set_aside;
 use crate::error::ClusterError;
 use crate::group::{Group, VOTERS_MIN, check_changeable, find_member};
@@ -81,9 +81,16 @@ impl<'a> Members<'a> {
             self.check_resizable().await?;
         }
         let known = self.group(role).known_members().await;
-        ensure!(!known.is_empty(), "no {role} node answers with its members; `agora status` says why");
-        let NewNode { name, member_id, config } = new_node(&self.config, role, &known, name, &address);
-        self.write(config)?;
+        ensure!(
+            !known.is_empty(),
+            "no {role} node of the shop answers with its members; `agora status` says why"
+        );
+        let listing = self.update(|config| {
+            let NewNode { name, member_id, config: listed } = new_node(config, role, &known, name, &address);
+            *config = listed;
+            (name, member_id)
+        });
+        let (name, member_id) = listing.await?;
         self.certify(&name);
         Ok((member_id, Endpoint::new(name, address)))
     }
@@ -105,12 +112,11 @@ impl<'a> Members<'a> {
         let name = self.resolve(name).await?;
         let member = find_member(&self.prober, &self.config, &name).await;
         let (role, member_id) = member.with_context(|| format!("{name} is not a member of any group"))?;
-        let left = self.group(role).remove(member_id, &name).await?;
+        self.group(role).remove(member_id, &name).await?;
         out::line(&format!("{name}: removed; stop its process for good, and then discard its data"));
+        let written = self.update(|config| *config = without_node(config, role, &name, member_id)).await;
         // Only a warning: the file may be a read-only ConfigMap, and the change has committed.
-        out::warning(
-            self.write(left).err().map(|why| format!("take {name} out of the cluster file: {why:#}")),
-        );
+        out::warning(written.err().map(|why| format!("take {name} out of the cluster file: {why:#}")));
         Ok(())
     }
 
@@ -142,15 +148,19 @@ impl<'a> Members<'a> {
                 return self.remove(&name).await;
             }
         }
-        ensure!(!node.up, "{name} is running: stop it first; nothing was changed");
+        // This comes first, since nobody should be told to stop a node that holds the last copy.
         self.group(node.role).check_quorum_without(&name, &status).await?;
+        ensure!(!node.up, "{name} is running: stop it first; nothing was changed");
         let is_here = ports::belongs_here(&self.config, &name, &current);
         if is_here {
             // A frozen process is silent too, but still holds its port.
             ports::check_free(ports::listeners(&self.config, &name, &current)).await?;
         }
         if let Some(address) = &address {
-            self.write(self.config.with_moved_node(&name, address, self.config.moves_of(&name) + 1))?;
+            self.update(|config| {
+                *config = config.with_moved_node(&name, address, config.moves_of(&name) + 1)
+            })
+            .await?;
             self.certify(&name);
         }
         if is_here {
@@ -182,16 +192,20 @@ impl<'a> Members<'a> {
         format!("run `agora serve {name} --config {path}` on {host}, with an empty data directory")
     }
 
-    /// Rewriting loses comments, so the previous version is kept.
-    fn write(&mut self, config: ClusterConfig) -> anyhow::Result<()> {
-        config.validate()?;
+    /// Changes the file as it is now, since another command may have rewritten it meanwhile. Rewriting loses comments,
+    /// so the previous version is kept.
+    async fn update<T>(&mut self, change: impl FnOnce(&mut ClusterConfig) -> T) -> anyhow::Result<T> {
         let path = self.path.canonicalize()?;
+        let _lock = lock(&path).await?;
+        let mut config = with_recorded_moves(ClusterConfig::read(self.path)?, &self.config);
+        let outcome = change(&mut config);
+        config.validate()?;
         let old = path.with_extension("toml.old");
         std::fs::copy(&path, &old).with_context(|| format!("can't write {}", old.display()))?;
         write_file(&config, &path)?;
         out::note(&format!("updated {}; copy it to every machine", self.path.display()));
         self.config = config;
-        Ok(())
+        Ok(outcome)
     }
 }
 
@@ -202,4 +216,33 @@ async fn wait_for(role: Role, name: &str, check: impl AsyncFn() -> Result<(), St
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn commands_that_have_read_the_same_file_keep_each_others_changes() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("cluster.toml");
+        write_file(&ports::standard(20_000, "data".into()).unwrap(), &path).unwrap();
+        let at = |port| HostPort::from(([127, 0, 0, 1], port));
+        let changes: [&dyn Fn(&ClusterConfig) -> ClusterConfig; 4] = [
+            &|config| new_node(config, Role::Product, &[], None, &at(1)).config,
+            &|config| config.with_moved_node("customer-1", &at(2), 1),
+            &|config| without_node(config, Role::Product, "product-1", 0),
+            &|config| new_node(config, Role::Product, &[], None, &at(3)).config,
+        ];
+        for (mut command, change) in changes.map(|change| (Members::open(&path).unwrap(), change)) {
+            let locked = |config: &mut ClusterConfig| {
+                assert!(std::fs::File::open(home.path()).unwrap().try_lock().is_err());
+                *config = change(config);
+            };
+            command.update(locked).await.unwrap();
+        }
+        let config = ClusterConfig::read(&path).unwrap();
+        assert!(config.members(Role::Product).into_keys().eq(1..=6));
+        assert_eq!(config.customer[0].address, at(2));
+    }
 }

@@ -4,39 +4,42 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use agora_db_client::internal::{Customer, any_purchase};
+use agora_db_client::internal::ShopView;
 use agora_db_client::{Database, Options, Schema};
 use agora_net::{Credentials, Dialer, HostPort, Validity};
 use agora_process::internal::ClusterConfig;
 use agora_process::{ClusterFileError, Role, Tls};
-use agora_proto::WITNESS_HEADER;
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
+use agora_proto::alarm::ListRequest;
+use agora_proto::alarm::alarms_client::AlarmsClient;
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{
     ChangeSeatReply, ChangeSeatRequest, MovedMember, RaftMember, StatusReply, StatusRequest,
 };
-use futures::future::join_all;
+use agora_proto::shop::shop_client::ShopClient;
+use agora_proto::shop::{DescribeRequest, Description, Standing};
+use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tonic::Code;
 use tonic::transport::Channel;
-use uuid::Uuid;
 
-use crate::status::ProcessStatus;
+use crate::status::{Alarm, ProcessStatus, voter_names};
+use crate::survey::Survey;
 
-pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A checksum reads all history. The pings detect a node that has stalled.
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Slightly longer than the node's own limit for a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
-/// For a new TLS handshake, a read of the ledger, or a write probe, which the node itself gives up after 3 s.
+/// For a new TLS handshake, or a write probe, which the node itself gives up after 3 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
@@ -94,12 +97,12 @@ impl Access {
         self.dialer(server).http().build().unwrap_or_default()
     }
 
-    /// A client of the group with this role.
+    /// A client of the shop's group with this role.
     #[doc(hidden)]
     pub fn database<S: Schema>(&self, config: &ClusterConfig, role: Role) -> Database<S> {
         let nodes = config.endpoints(role).iter().map(|node| (node.name.clone(), node.address.clone()));
         let options = Options { moves: config.moves.clone(), ..Options::default() };
-        Database::new(nodes.collect(), options, self.dialer(role))
+        Database::of_shop(nodes.collect(), options, self.dialer(role), &ShopView::default())
     }
 
     fn scheme(&self) -> &'static str {
@@ -110,7 +113,7 @@ impl Access {
 /// Probes processes over cached connections.
 #[derive(Debug)]
 pub struct Prober {
-    access: Access,
+    pub(crate) access: Access,
     frontends: reqwest::Client,
     financial: reqwest::Client,
     nodes: Mutex<HashMap<(Role, HostPort), Channel>>,
@@ -137,6 +140,44 @@ impl Prober {
         match self.report(role, address, StatusRequest::default()).await? {
             Some(status) if !status.ready => Err(format!("not ready: {}", status.not_ready_because)),
             _ => Ok(()),
+        }
+    }
+
+    /// Like [`Self::ready`], but a node must also serve a shop, which a new group does only once the stores have met.
+    #[doc(hidden)]
+    pub async fn serves_shop(&self, role: Role, address: &HostPort) -> Result<(), String> {
+        self.ready(role, address).await?;
+        if !role.is_group() {
+            return Ok(());
+        }
+        match self.describe(role, address).await? {
+            Some(node) if node.standing() != Standing::Serving => Err(format!("not ready: {}", node.why)),
+            _ => Ok(()),
+        }
+    }
+
+    /// What a node says of its group and its shop. `None` if it predates the call.
+    pub(crate) async fn describe(
+        &self,
+        role: Role,
+        address: &HostPort,
+    ) -> Result<Option<Description>, String> {
+        let mut client = ShopClient::new(self.channel(role, address)?);
+        match call(PROBE_TIMEOUT, client.describe(DescribeRequest::default())).await? {
+            Err(status) if is_unknown_call(&status) => Ok(None),
+            Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => Ok(None),
+            reply => reply.map(Some).map_err(|status| describe(&status)),
+        }
+    }
+
+    /// A node's alarms. One that predates the call has none.
+    #[doc(hidden)]
+    pub async fn alarms(&self, role: Role, address: &HostPort) -> Result<Vec<Alarm>, String> {
+        let mut client = AlarmsClient::new(self.channel(role, address)?);
+        match call(PROBE_TIMEOUT, client.list(ListRequest::default())).await? {
+            Ok(reply) => Ok(Alarm::shown(reply.alarms)),
+            Err(status) if is_unknown_call(&status) => Ok(Vec::new()),
+            Err(status) => Err(describe(&status)),
         }
     }
 
@@ -204,8 +245,10 @@ impl Prober {
         }
         if role == Role::Customer && status.cluster_version >= Some(RESIZABLE_SINCE) {
             let members = self.inspect(role, &address).await.map(|found| found.members).unwrap_or_default();
-            let voters: Vec<_> = members.into_iter().filter(|it| it.votes).map(|it| it.name).collect();
-            status.voters = Some(voters).filter(|voters| !voters.is_empty());
+            status.voters = Some(voter_names(&members)).filter(|voters| !voters.is_empty());
+        }
+        if !status.ready {
+            status.set_alarms(self.alarms(role, &address).await.unwrap_or_default());
         }
         Ok(moved)
     }
@@ -225,12 +268,15 @@ impl Prober {
         call(timeout, self.node(role, address)?.status(request)).await
     }
 
-    /// The members that any of a group's nodes in the file knows of, with repeats.
+    /// The members that any of a group's nodes in the file knows of, with repeats. Stray nodes have no say.
     pub(crate) async fn known_members(&self, config: &ClusterConfig, role: Role) -> Vec<RaftMember> {
-        let channels =
-            config.endpoints(role).iter().filter_map(|node| self.channel(role, &node.address).ok());
-        let lists = join_all(channels.map(|channel| reported_members(channel, PROBE_TIMEOUT)));
-        lists.await.into_iter().flatten().flatten().collect()
+        let nodes = config.endpoints(role);
+        let lists = join_all(nodes.iter().map(|node| async move {
+            reported_members(self.channel(role, &node.address).ok()?, PROBE_TIMEOUT).await
+        }));
+        let (lists, survey) = join(lists, Survey::take(self, config)).await;
+        let trusted = nodes.iter().zip(lists).filter(|(node, _)| survey.stray_because(&node.name).is_none());
+        trusted.filter_map(|(_, list)| list).flatten().collect()
     }
 
     /// Proposes a membership change through a member.
@@ -261,7 +307,7 @@ impl Prober {
     ) -> Result<Option<ProbeWriteReply>, String> {
         let mut client = DiagnosticsClient::new(self.channel(role, address)?);
         match call(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await? {
-            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Ok(None),
+            Err(status) if is_unknown_call(&status) => Ok(None),
             reply => reply.map(Some).map_err(|status| describe(&status)),
         }
     }
@@ -297,7 +343,7 @@ impl Prober {
         self.channel(role, address).map(DatabaseClient::new)
     }
 
-    fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
+    pub(crate) fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
         let mut nodes = self.nodes.lock();
         if let Some(channel) = nodes.get(&(role, address.clone())) {
             return Ok(channel.clone());
@@ -317,20 +363,6 @@ impl Prober {
     /// Whether a frontend answers, ready or not.
     pub(crate) async fn is_alive(&self, role: Role, address: &HostPort) -> bool {
         !role.is_group() && self.http_ready(role, address, "healthz").await.is_ok()
-    }
-
-    /// Why the ledger takes no payments of a shop that has this purchase on record, if it says so.
-    pub(crate) async fn ledger_refuses(&self, address: &HostPort, witness: &str) -> Option<String> {
-        let url = format!("{}://{address}", self.access.scheme());
-        ledger_refusal(&self.financial, &url, Some(witness)).await.ok()?
-    }
-
-    /// Some completed purchase, if there is one and the customer database answers.
-    #[doc(hidden)]
-    pub async fn any_purchase(&self, config: &ClusterConfig, timeout: Duration) -> Option<String> {
-        let customer = self.access.database::<Customer>(config, Role::Customer);
-        let purchase = any_purchase(&customer, Instant::now() + timeout).await.ok()?.ok()??;
-        Some(Uuid::from_bytes(purchase).to_string())
     }
 
     async fn get(&self, role: Role, address: &HostPort, path: &str) -> reqwest::Result<reqwest::Response> {
@@ -370,26 +402,13 @@ async fn inspect(channel: Channel, timeout: Duration) -> Option<Inspection> {
     call(timeout, DiagnosticsClient::new(channel).inspect(InspectRequest {})).await.ok()?.ok()
 }
 
-/// Has the ledger's member at `url` make a linearizable read. Returns its refusal if it lacks the `witness`'s charge.
-pub async fn ledger_refusal(
-    http: &reqwest::Client,
-    url: &str,
-    witness: Option<&str>,
-) -> reqwest::Result<Option<String>> {
-    let mut request = http.get(format!("{url}/ledger")).timeout(CHECK_TIMEOUT);
-    if let Some(witness) = witness {
-        request = request.header(WITNESS_HEADER, witness);
-    }
-    let response = request.send().await?;
-    if response.status() == StatusCode::CONFLICT {
-        return Ok(Some(response.text().await?.trim().to_owned()));
-    }
-    // Reading the body returns the connection to the pool.
-    response.error_for_status()?.bytes().await.map(|_| None)
+/// With TLS, a node takes a call that it does not know for one of its peers'.
+fn is_unknown_call(status: &tonic::Status) -> bool {
+    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
 /// Awaits a gRPC call. The outer error says that it timed out.
-async fn call<T>(
+pub(crate) async fn call<T>(
     timeout: Duration,
     reply: impl Future<Output = tonic::Result<tonic::Response<T>>>,
 ) -> Result<tonic::Result<T>, String> {
@@ -398,7 +417,7 @@ async fn call<T>(
 }
 
 /// Why a gRPC call failed. tonic calls every failure to connect "tcp connect error"; the cause is in its sources.
-fn describe(status: &tonic::Status) -> String {
+pub(crate) fn describe(status: &tonic::Status) -> String {
     match io_cause(status) {
         Some(cause) => cause,
         None if status.message().is_empty() => format!("gRPC status {}", status.code()),

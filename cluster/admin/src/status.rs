@@ -6,8 +6,9 @@ use std::time::UNIX_EPOCH;
 
 use agora_net::HostPort;
 use agora_process::Role;
-use agora_proto::database::StatusReply;
+use agora_proto::alarm::{self, Kind};
 use agora_proto::database::status_reply::Group;
+use agora_proto::database::{RaftMember, StatusReply};
 use serde::{Deserialize, Serialize};
 
 /// A snapshot of all processes.
@@ -27,24 +28,41 @@ impl ClusterStatus {
         self.processes.iter().filter(move |process| process.role == role)
     }
 
-    /// The responding node of a database with the highest applied position.
+    /// The responding node of a database with the highest applied position. A stray one comes last.
     pub fn furthest(&self, role: Role) -> Option<&ProcessStatus> {
         let responding = self.of_role(role).filter(|node| node.applied.is_some());
-        responding.max_by_key(|node| node.applied)
+        responding.max_by_key(|node| (!node.stray, node.applied))
     }
 
     /// The node of a Raft group that says it leads the highest term with a leader. Followers may still name a
     /// dead one, and a deposed leader may not know it yet.
     pub fn acting_leader_of(&self, role: Role) -> Option<&ProcessStatus> {
-        let claimants = self.of_role(role).filter(|node| node.raft_role.as_deref() == Some("leader"));
+        let nodes = || self.of_role(role).filter(|node| !node.stray);
+        let claimants = nodes().filter(|node| node.raft_role.as_deref() == Some("leader"));
         let leader = claimants.max_by_key(|node| node.term)?;
-        let is_deposed = self.of_role(role).any(|node| node.term > leader.term && node.leader.is_some());
+        let is_deposed = nodes().any(|node| node.term > leader.term && node.leader.is_some());
         (!is_deposed).then_some(leader)
     }
 
     /// A group's voters, if its furthest node reports any.
     pub fn voters(&self, role: Role) -> Option<&Vec<String>> {
-        self.furthest(role)?.voters.as_ref().filter(|all| !all.is_empty())
+        self.furthest(role).filter(|node| !node.stray)?.voters.as_ref().filter(|all| !all.is_empty())
+    }
+
+    /// Whether a node's group works, and has it neither as a voter nor as a learner.
+    pub fn is_no_member(&self, node: &ProcessStatus) -> bool {
+        let lacks_it = |other: &ProcessStatus| {
+            let mut members = other.voters.iter().chain(&other.learners).flatten();
+            other.voters.is_some() && members.all(|name| *name != node.name)
+        };
+        let mut ready = self.of_role(node.role).filter(|other| other.ready).peekable();
+        !node.ready && ready.peek().is_some() && ready.all(lacks_it)
+    }
+
+    /// Whether alarms keep all running nodes of a group from serving until an operator acts.
+    pub fn awaits_operator(&self, role: Role) -> bool {
+        let mut running = self.of_role(role).filter(|node| node.up || node.answers()).peekable();
+        running.peek().is_some() && running.all(|node| node.lasting_alarm().is_some())
     }
 
     /// The number of a group's voters or, if no node reports them, of its nodes in the cluster file.
@@ -85,6 +103,46 @@ impl std::fmt::Display for Condition {
             Condition::Silent => "silent",
         })
     }
+}
+
+/// A condition of a node that needs an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alarm {
+    /// As in the metric's label, such as `no_room`.
+    pub kind: String,
+    /// The cause and the remedy.
+    pub detail: String,
+}
+
+impl Alarm {
+    /// The alarms to show, of those that a node has raised.
+    pub(crate) fn shown(mut raised: Vec<alarm::Alarm>) -> Vec<Alarm> {
+        if raised.iter().any(|alarm| alarm.kind() == Kind::Deleted) {
+            // The usual remedy is a restart, which would destroy what may be the last copy.
+            for stuck in raised.iter_mut().filter(|alarm| alarm.kind() == Kind::Stuck) {
+                stuck.detail = "it applies nothing; keep it running until you have a backup".into();
+            }
+        }
+        raised.into_iter().map(|alarm| Alarm::new(alarm.kind(), alarm.detail)).collect()
+    }
+
+    pub(crate) fn new(kind: Kind, detail: String) -> Alarm {
+        Alarm { kind: label(kind), detail }
+    }
+
+    /// Whether it is of this kind.
+    pub fn is(&self, kind: Kind) -> bool {
+        self.kind == label(kind)
+    }
+
+    /// Whether the node stays unready until an operator acts.
+    pub fn is_lasting(&self) -> bool {
+        [Kind::Foreign, Kind::Damaged, Kind::Deleted].into_iter().any(|kind| self.is(kind))
+    }
+}
+
+fn label(kind: Kind) -> String {
+    kind.as_str_name().trim_start_matches("KIND_").to_lowercase()
 }
 
 /// A snapshot of one process. The database fields are `None` for frontends, for a financial service of one member, and for unresponsive nodes.
@@ -161,6 +219,15 @@ pub struct ProcessStatus {
     pub client_sessions: Option<u64>,
     /// The node's wall clock minus that of the machine that asked, less the reply's latency.
     pub clock_skew_ms: Option<i64>,
+    /// Its alarms. Only a checkup asks a node that is ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<Alarm>,
+    /// Whether it belongs to another group than the shop's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stray: bool,
+    /// The id of the shop that it serves, if a checkup has found one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shop: Option<String>,
 }
 
 impl ProcessStatus {
@@ -202,6 +269,9 @@ impl ProcessStatus {
             dedup_budget_bytes: None,
             client_sessions: None,
             clock_skew_ms: None,
+            alarms: Vec::new(),
+            stray: false,
+            shop: None,
         }
     }
 
@@ -209,6 +279,26 @@ impl ProcessStatus {
     pub fn set_condition(&mut self, condition: Condition) {
         self.condition = condition;
         self.up = condition == Condition::Up;
+    }
+
+    /// Whether it has an alarm of this kind.
+    pub fn has(&self, kind: Kind) -> bool {
+        self.alarms.iter().any(|alarm| alarm.is(kind))
+    }
+
+    /// An alarm that no wait will end.
+    pub fn lasting_alarm(&self) -> Option<&Alarm> {
+        self.alarms.iter().find(|alarm| alarm.is_lasting())
+    }
+
+    /// Whether it has answered as the member of a group, ready or not.
+    pub(crate) fn answers(&self) -> bool {
+        self.ready || self.applied.is_some() || self.syncs.is_some()
+    }
+
+    pub(crate) fn set_alarms(&mut self, alarms: Vec<Alarm>) {
+        self.alarms = alarms;
+        self.stray = self.has(Kind::Foreign);
     }
 
     /// Copies the fields of a node's reply that say nothing of its group.
@@ -239,7 +329,8 @@ impl ProcessStatus {
                 self.term = Some(raft.term);
                 self.leader = non_empty(raft.leader);
                 self.raft_role = non_empty(raft.role);
-                self.voters = Some(raft.voters);
+                let has_names = raft.voters.iter().all(|name| !name.is_empty());
+                self.voters = Some(if has_names { raft.voters } else { voter_names(&raft.members) });
                 self.learners = Some(raft.learners);
                 self.committed = Some(raft.committed);
             }
@@ -263,4 +354,13 @@ impl ProcessStatus {
     pub fn epoch_or_term(&self) -> u64 {
         self.term.or(self.epoch).unwrap_or(0)
     }
+}
+
+/// A group that has not recorded a member's name knows it only from the cluster file, which may lack it.
+pub(crate) fn name_of(member: &RaftMember) -> String {
+    if member.name.is_empty() { format!("member id {}", member.seat) } else { member.name.clone() }
+}
+
+pub(crate) fn voter_names(members: &[RaftMember]) -> Vec<String> {
+    members.iter().filter(|member| member.votes).map(name_of).collect()
 }

@@ -4,11 +4,19 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use agora_process::Shutdown;
 use anyhow::Context;
 use comfy_table::{Table, TableComponent, presets};
+
+static NOTES: OnceLock<fn(&str)> = OnceLock::new();
+
+/// Sends all later notes, warnings and errors to this function, in place of standard error.
+pub fn divert_notes(to: fn(&str)) {
+    NOTES.get_or_init(|| to);
+}
 
 /// Prints a line to standard output.
 pub fn line(text: &str) {
@@ -18,7 +26,10 @@ pub fn line(text: &str) {
 
 /// Prints a line to standard error.
 pub fn note(text: &str) {
-    drop(writeln!(std::io::stderr().lock(), "{text}"));
+    match NOTES.get() {
+        Some(diverted) => diverted(text),
+        None => drop(writeln!(std::io::stderr().lock(), "{text}")),
+    }
 }
 
 /// Prints an error to standard error.
@@ -39,7 +50,11 @@ pub fn wrap(text: &str) -> String {
     let (mut wrapped, mut rest, mut width) = (String::new(), text, COLUMNS);
     while let Some((end, _)) = rest.char_indices().nth(width) {
         let fits = &rest[..end];
-        let at = fits.rfind("; ").map(|at| at + 1).or_else(|| fits.rfind(' ')).unwrap_or(end);
+        // A command in backticks stays on one line if it can, so that it can be copied.
+        let is_prose =
+            |at: &usize| text[..text.len() - rest.len() + at].matches('`').count().is_multiple_of(2);
+        let space = || fits.rmatch_indices(' ').map(|(at, _)| at).find(is_prose).or(fits.rfind(' '));
+        let at = fits.rfind("; ").map(|at| at + 1).or_else(space).unwrap_or(end);
         wrapped.extend([&rest[..at], "\n  "]);
         (rest, width) = (rest[at..].trim_start(), COLUMNS - 2);
     }
@@ -95,6 +110,16 @@ pub fn interrupted() -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::bytes;
+
+    #[test]
+    fn a_command_is_not_wrapped() {
+        for words in 0..super::COLUMNS {
+            assert!(
+                super::wrap(&format!("{}`agora recover financial` now", "a ".repeat(words)))
+                    .contains("`agora recover financial`")
+            );
+        }
+    }
 
     #[test]
     fn bytes_are_shown_in_the_unit_that_fits() {

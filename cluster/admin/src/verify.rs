@@ -39,7 +39,7 @@ pub enum Verdict {
 /// Compares the nodes of one group. The status must have been taken with checksums.
 pub fn compare(status: &ClusterStatus, role: Role) -> Verdict {
     let reported = |node: &'_ ProcessStatus| Some((node.name.clone(), node.applied?, node.checksum.clone()?));
-    let nodes: Vec<_> = status.of_role(role).filter_map(reported).collect();
+    let nodes: Vec<_> = status.of_role(role).filter(|node| !node.stray).filter_map(reported).collect();
     let Some((first_name, first_applied, first_checksum)) = nodes.first() else { return Verdict::Silent };
     for (index, (name, applied, checksum)) in nodes.iter().enumerate() {
         let other = nodes.iter().take(index).find(|(_, a, c)| a == applied && c != checksum);

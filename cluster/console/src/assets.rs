@@ -23,6 +23,7 @@ const MANUAL: &[(&str, &str)] = pages![
     "deployment",
     "glossary",
     "guarantees",
+    "identity",
     "import",
     "items",
     "ledger",

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use agora_admin::Prober;
+use agora_admin::internal::Alarm;
 use agora_net::HostPort;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
@@ -36,6 +37,10 @@ pub trait Observer: Send + Sync {
     async fn eras(&self, target: &Target) -> Vec<Era>;
     /// The member list that a customer node knows, after its log position; `None` if it does not report one.
     async fn members(&self, target: &Target) -> Option<(u64, Vec<RaftMember>)>;
+    /// A group member's alarms; `None` if it does not report them.
+    async fn alarms(&self, _target: &Target) -> Option<Vec<Alarm>> {
+        None
+    }
     /// A frontend's metrics, in Prometheus's text format.
     async fn metrics(&self, target: &Target) -> Option<String>;
 }
@@ -69,6 +74,10 @@ impl Observer for Probing {
     async fn members(&self, target: &Target) -> Option<(u64, Vec<RaftMember>)> {
         let found = self.prober.inspect(target.role, &target.address).await?;
         Some((found.members_since, found.members))
+    }
+
+    async fn alarms(&self, target: &Target) -> Option<Vec<Alarm>> {
+        self.prober.alarms(target.role, &target.address).await.ok()
     }
 
     async fn metrics(&self, target: &Target) -> Option<String> {

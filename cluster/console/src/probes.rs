@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::{follow_moves, list_members};
+use agora_admin::internal::{Alarm, follow_moves, list_members};
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
 use agora_proto::admin::Era;
+use agora_proto::alarm::Kind;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{BroadcastStatus, RaftMember, RaftStatus, StatusReply};
 use futures::FutureExt;
@@ -17,7 +18,7 @@ use crate::backend::{Life, Observer, Target};
 
 /// A probe that takes this much longer than the last is shown, but raises no alarm until it fails.
 const SLOW_AFTER: Duration = Duration::from_millis(150);
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
+const DETAILS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -43,8 +44,9 @@ impl State {
 type Response = Result<Option<StatusReply>, String>;
 /// A log position, and the members since then.
 type Members = (u64, Vec<RaftMember>);
-/// A probe in flight. It also fetches the eras if they have changed, and a customer node's members when they are due.
-type Probing = AbortOnDropHandle<(Response, Vec<Era>, Option<Members>)>;
+/// A probe in flight. It also fetches the eras if they have changed, and the alarms and a customer node's members
+/// when they are due.
+type Probing = AbortOnDropHandle<(Response, Vec<Era>, Option<Members>, Option<Vec<Alarm>>)>;
 
 /// The detector's state for one process.
 pub struct Probe {
@@ -55,7 +57,8 @@ pub struct Probe {
     pub eras: Vec<Era>,
     pub unready_since: Option<Instant>,
     pub members: Option<Members>,
-    members_due: Instant,
+    pub alarms: Vec<Alarm>,
+    details_due: Instant,
     is_starting: bool,
     failures: u32,
     round_trip: Duration,
@@ -72,7 +75,8 @@ impl Probe {
             eras: Vec::new(),
             unready_since: None,
             members: None,
-            members_due: Instant::now(),
+            alarms: Vec::new(),
+            details_due: Instant::now(),
             is_starting: false,
             failures: 0,
             round_trip: Duration::ZERO,
@@ -84,9 +88,9 @@ impl Probe {
         if self.in_flight.is_none() && matches!(self.life, None | Some(Life::Running(_))) {
             let (observer, target) = (Arc::clone(observer), self.target.clone());
             let known = self.eras.last().map(|era| (era.number, era.leader.clone()));
-            let wants_members = self.broadcast().is_some() && self.members_due <= Instant::now();
-            if wants_members {
-                self.members_due = Instant::now() + MEMBERS_INTERVAL;
+            let is_due = self.status().is_some() && self.details_due <= Instant::now();
+            if is_due {
+                self.details_due = Instant::now() + DETAILS_INTERVAL;
             }
             let task = tokio::spawn(async move {
                 let response = observer.probe(&target).await;
@@ -95,10 +99,11 @@ impl Probe {
                     Ok(Some(StatusReply { group: Some(Group::Raft(raft)), .. })) => {
                         Some((raft.members_since, raft.members.clone()))
                     }
-                    Ok(_) if wants_members => observer.members(&target).await,
+                    Ok(_) if is_due => observer.members(&target).await,
                     _ => None,
                 };
-                (response, if is_new { observer.eras(&target).await } else { Vec::new() }, members)
+                let alarms = if is_due && response.is_ok() { observer.alarms(&target).await } else { None };
+                (response, if is_new { observer.eras(&target).await } else { Vec::new() }, members, alarms)
             });
             self.in_flight = Some((Instant::now(), AbortOnDropHandle::new(task)));
         }
@@ -111,8 +116,11 @@ impl Probe {
         }
         let Some((sent, task)) = &mut self.in_flight else { return };
         let Some(done) = task.now_or_never() else { return };
-        let (response, eras, members) =
-            done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new(), None));
+        let (response, eras, members, alarms) =
+            done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new(), None, None));
+        if alarms.is_some() || response.is_err() {
+            self.alarms = alarms.unwrap_or_default();
+        }
         if members.is_some() || response.is_err() {
             self.members = members;
         }
@@ -146,6 +154,11 @@ impl Probe {
         }
     }
 
+    /// Whether it belongs to another group than the shop's.
+    pub fn is_stray(&self) -> bool {
+        self.alarms.iter().any(|alarm| alarm.is(Kind::Foreign))
+    }
+
     pub fn status(&self) -> Option<&StatusReply> {
         self.response.as_ref()?.as_ref().ok()?.as_ref()
     }
@@ -174,8 +187,10 @@ fn current_era(response: &Response) -> Option<(u64, String)> {
 
 /// The latest member list that any node of a group reports.
 pub fn members(probes: &[Probe], role: Role) -> &[RaftMember] {
-    let lists =
-        probes.iter().filter(|probe| probe.target.role == role).filter_map(|probe| probe.members.as_ref());
+    let lists = probes
+        .iter()
+        .filter(|probe| probe.target.role == role && !probe.is_stray())
+        .filter_map(|probe| probe.members.as_ref());
     lists.max_by_key(|(since, _)| since).map_or(&[], |(_, members)| members)
 }
 

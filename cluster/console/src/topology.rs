@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use agora_admin::internal::Alarm;
+use agora_admin::{group_remarks, tier_name};
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
 use serde::Serialize;
@@ -22,6 +24,8 @@ pub struct Topology {
     pub ledger_leader: Option<String>,
     pub ring: Option<Ring>,
     pub outages: Vec<Outage>,
+    /// Each alarm, after the names of the nodes that have raised it.
+    pub alarms: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -65,8 +69,11 @@ impl Topology {
         let roles = [Role::Product, Role::Customer, Role::Buyer, Role::Seller, Role::Financial];
         let outages: Vec<Outage> = roles.into_iter().filter_map(|role| outage(probes, role)).collect();
         // A deposed leader may not know it yet, so trust only live nodes of a group with a quorum.
-        let serves =
-            |probe: &&Probe| probe.state().is_live() && outages.iter().all(|it| it.role != probe.target.role);
+        let serves = |probe: &&Probe| {
+            probe.state().is_live()
+                && !probe.is_stray()
+                && outages.iter().all(|it| it.role != probe.target.role)
+        };
         let serving = || probes.iter().filter(serves);
         let group = |role: Role| serving().filter(|probe| probe.target.role == role).collect::<Vec<_>>();
         let (term, leader) = term_and_leader(&group(Role::Product));
@@ -78,6 +85,9 @@ impl Topology {
             ledger_leader,
             ring: serving().filter_map(ring).max_by_key(|ring| (ring.epoch, ring.committed)),
             outages,
+            alarms: group_remarks(probes.iter().flat_map(|probe| {
+                probe.alarms.iter().map(|alarm| (probe.target.name.as_str(), alarm.detail.clone()))
+            })),
         }
     }
 
@@ -153,6 +163,10 @@ fn outage(probes: &[Probe], role: Role) -> Option<Outage> {
         |probe: &&Probe| probe.unready_since.is_some_and(|since| since.elapsed() > STALLED_AFTER);
     if all == 0 || (up >= needed && !live.iter().all(is_stalled)) {
         return None;
+    }
+    if up >= needed && live.iter().all(|probe| probe.alarms.iter().any(Alarm::is_lasting)) {
+        let remedy = "Read its alarms below before you restart anything.".into();
+        return Some(Outage { role, headline: format!("The {} can't serve", tier_name(role)), remedy });
     }
     let headline = match role {
         Role::Customer | Role::Product => format!("The {role} database has lost its quorum"),
@@ -288,5 +302,22 @@ mod tests {
             announcer.events(&topology(&probes), &Eras::default()),
             [(Tone::Fault, "p5 is down.".into())]
         );
+    }
+
+    #[test]
+    fn alarms_are_listed_and_replace_the_advice_for_a_lost_quorum() {
+        let mut probes = nodes(&[("leader", 9), ("leader", 1), ("follower", 1)]);
+        let raise = |probe: &mut Probe| {
+            probe.alarms = vec![Alarm { kind: "foreign".into(), detail: "why".into() }];
+            probe.unready_since = Some(Instant::now() - 2 * STALLED_AFTER);
+        };
+        raise(&mut probes[0]);
+        let seen = topology(&probes);
+        assert_eq!(
+            (seen.leader.as_deref(), seen.alarms, seen.outages),
+            (Some("p2"), vec!["p1: why".into()], vec![])
+        );
+        probes.iter_mut().for_each(raise);
+        assert_eq!(topology(&probes).outages[0].headline, "The product database can't serve");
     }
 }

@@ -6,7 +6,7 @@
  *   isolated: boolean, reason: ?string, raft_role: ?string, applied: ?number, lag: ?number}} Process
  * @typedef {{processes: Process[], term: ?number, leader: ?string, ledger_leader: ?string,
  *   ring: ?{epoch: number, roster: string[], next_owner: string},
- *   outages: {role: string, headline: string, remedy: string}[]}} Topology
+ *   alarms: string[], outages: {role: string, headline: string, remedy: string}[]}} Topology
  * @typedef {{slot: number, epoch: number, owner: string}} Slot
  * @typedef {{number: number, leader: string, reason: ?string, left_out: string[], first_slot: ?number}} Era
  * @typedef {{cluster: string, mode: "read-only" | "operate" | "demo", topology: ?Topology, slots: Slot[],

@@ -56,11 +56,12 @@ function setHealth(level, text) {
  * @param {View} view
  * @param {Topology} topology
  */
-function renderHeader(view, { processes, outages }) {
+function renderHeader(view, { processes, outages, alarms }) {
   const up = processes.filter(({ state }) => state === "up" || state === "slow");
   const share = `${up.length} of ${processes.length} up`;
   if (outages.length) setHealth("unavailable", `✕ Unavailable · ${share}`);
-  else if (up.length < processes.length) setHealth("degraded", `▲ Degraded, but serving · ${share}`);
+  else if (up.length < processes.length || alarms.length)
+    setHealth("degraded", `▲ Degraded, but serving · ${share}`);
   else if (up.every(({ state }) => state === "slow")) setHealth("degraded", "◔ Waiting for responses");
   else setHealth("healthy", `✓ Healthy · ${share}`);
   const limit = view.mode === "read-only" ? "Read-only" : "Read-only without the token of the printed URL";
@@ -73,10 +74,11 @@ function renderHeader(view, { processes, outages }) {
 }
 
 /** @param {Topology} topology */
-function renderOutages({ outages }) {
+function renderOutages({ outages, alarms }) {
   fill(
     byId("outages"),
     ...outages.map((it) => html("p", "banner", html("b", "", `✕ ${it.headline}`), it.remedy)),
+    ...alarms.map((text) => html("p", "banner", `▲ ${text}`)),
   );
   const roles = outages.map((outage) => outage.role);
   for (const role of ["product", "customer"])

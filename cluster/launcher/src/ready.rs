@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_admin::ClusterError;
+use agora_admin::internal::{Alarm, ProcessStatus};
 use agora_process::Role;
 use agora_proto::SNAPSHOT_PROGRESS;
 use futures::StreamExt;
@@ -12,11 +13,12 @@ use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
-use crate::process::{Life, Process};
+use crate::process::{Life, Process, Spec};
 
 /// Polling backs off between these intervals, to leave the CPU to the starting processes.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const ALARM_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// Waits until every running local process is ready.
@@ -57,6 +59,54 @@ impl Cluster {
                     deadline = Instant::now() + POLL_INTERVAL_MAX;
                 }
                 outcome => return outcome,
+            }
+        }
+    }
+
+    /// Returns once there are lasting alarms, and they explain each running process that is not ready. Waiting any
+    /// longer for the startup is then of no use. The result names the processes that have exited.
+    #[doc(hidden)]
+    pub async fn wait_for_alarms(&self) -> Vec<ClusterError> {
+        'poll: loop {
+            tokio::time::sleep(ALARM_INTERVAL).await;
+            let status = self.probe_groups().await;
+            let alarmed: Vec<&ProcessStatus> =
+                status.processes.iter().filter(|node| node.lasting_alarm().is_some()).collect();
+            if alarmed.is_empty() {
+                continue;
+            }
+            let is_out = status.awaits_operator(Role::Customer) || status.awaits_operator(Role::Product);
+            for process in self.local() {
+                let (Spec { name, role, address, .. }, prober) = (&process.spec, &self.inner.prober);
+                let probed = match role.is_group() {
+                    _ if process.life().is_down() || alarmed.iter().any(|node| node.name == *name) => Ok(()),
+                    // Frontends wait for that database, and so does a new group.
+                    false if is_out => prober.http_ready(*role, address, "healthz").await,
+                    true if is_out => prober.ready(*role, address).await,
+                    _ => prober.serves_shop(*role, address).await,
+                };
+                if probed.is_err() {
+                    continue 'poll;
+                }
+            }
+            return self
+                .local()
+                .iter()
+                .filter(|it| it.life().is_down())
+                .map(|it| died_at_start(it))
+                .collect();
+        }
+    }
+
+    /// Returns a node's lasting alarm once it has one.
+    pub(crate) async fn wait_for_alarm_of(&self, name: &str) -> String {
+        loop {
+            tokio::time::sleep(ALARM_INTERVAL).await;
+            if let Some(node) = self.process(name).filter(|process| process.spec.role.is_group())
+                && let Ok(alarms) = self.inner.prober.alarms(node.spec.role, &node.spec.address).await
+                && let Some(alarm) = alarms.into_iter().find(Alarm::is_lasting)
+            {
+                return alarm.detail;
             }
         }
     }
@@ -160,7 +210,7 @@ impl Cluster {
         loop {
             let probed = tokio::select! {
                 _ = &mut died => return Err(died_at_start(process)),
-                probed = self.inner.prober.ready(process.spec.role, &process.spec.address) => probed,
+                probed = self.inner.prober.serves_shop(process.spec.role, &process.spec.address) => probed,
             };
             let Err(why) = probed else { return Ok(None) };
             if Instant::now() >= deadline {

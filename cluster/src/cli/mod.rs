@@ -10,8 +10,8 @@ mod demo_web;
 mod init;
 mod logs;
 mod progress;
-mod rebuild_ledger;
 mod recover;
+mod recover_store;
 mod request;
 mod restore;
 mod serve;
@@ -21,19 +21,24 @@ mod target;
 mod up;
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::process::ExitCode;
 
+use agora_admin::internal::divert_notes;
 use agora_admin::{INTERRUPTED, out};
 use agora_launcher::Request;
 use agora_net::HostPort;
 use agora_process::Role;
+use agora_process::internal::{flush_log, queued_stderr};
 use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriter};
 
 use request::send;
+pub use status::health_of;
 use target::DataArgs;
 
 /// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
@@ -57,7 +62,7 @@ enum Command {
     /// Show each process of the running cluster: role, state, leader or sequencer, term or epoch, log
     /// position, disk use.
     Status(status::StatusArgs),
-    /// Exit with 0 if all is ready, 1 if degraded but serving, 2 if a quorum or a whole tier is lost.
+    /// Exit with 0 if all is ready, 1 if degraded but serving, 2 if a store or a whole tier can't serve.
     Health(status::HealthArgs),
     /// Serve a read-only web console for a running cluster.
     Console(console::ConsoleArgs),
@@ -70,7 +75,7 @@ enum Command {
     /// Resume a paused process (SIGCONT).
     Resume(StoppedArgs),
     /// Restart a running or stopped process. Waits until it is ready, unless it is a database node whose
-    /// group has no majority running.
+    /// group has no majority running, or that raises an alarm.
     Restart(StoppedArgs),
     /// Replace a database node with an empty one, in place or at another address.
     ///
@@ -101,7 +106,8 @@ enum Command {
     /// node are lost. The node's directory is only read, and may be a copy.
     ///
     /// `recover financial`, without --into, instead adds the charges of the recorded purchases to a running ledger
-    /// that has lost them.
+    /// that has lost them. `recover customer --accept-loss`, or `product`, goes on with a running database that is
+    /// empty or an old copy.
     Recover(recover::RecoverArgs),
     /// Back up the running cluster into one file, while it keeps serving.
     ///
@@ -229,7 +235,13 @@ pub fn command() -> clap::Command {
 /// Runs what [`command`] has parsed.
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
-    init_logging();
+    if let Command::Up(_) = cli.command {
+        // A launcher must keep supervising, and obey signals, while nobody reads its standard error.
+        divert_notes(|text| drop(queued_stderr().make_writer().write_all(format!("{text}\n").as_bytes())));
+        init_logging(queued_stderr());
+    } else {
+        init_logging(BoxMakeWriter::new(std::io::stderr));
+    }
     // Each benchmark client opens its own connections.
     agora_process::raise_open_files();
     let runtime = match cli.command {
@@ -237,7 +249,9 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
         Command::Bench(ref bench) if bench.is_colocated_load() => agora_process::colocated_runtime(),
         _ => Runtime::new(),
     };
-    run_on(runtime, execute(cli.command))
+    let code = run_on(runtime, execute(cli.command));
+    flush_log();
+    code
 }
 
 /// Runs `audit` for a launcher's console, and stops if the launcher exits. It parses no other command, so that a program
@@ -270,12 +284,12 @@ fn run_on(
 }
 
 /// Defaults to warnings, since standard error also carries messages for the user. `AGORA_LOG` overrides it.
-fn init_logging() {
+fn init_logging(writer: BoxMakeWriter) {
     let filter = std::env::var("AGORA_LOG").ok().and_then(|text| EnvFilter::try_new(text).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new("warn"));
     // Reporting a write error would panic once the terminal is closed.
     let lines = tracing_subscriber::fmt().log_internal_errors(false);
-    let lines = lines.with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
+    let lines = lines.with_env_filter(filter).with_writer(writer).with_ansi(false);
     // The embedding program may have installed a subscriber already.
     drop(lines.try_init());
 }

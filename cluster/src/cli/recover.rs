@@ -12,15 +12,18 @@ use clap::Args;
 use clap::error::ErrorKind;
 
 use crate::cli::target::{DEFAULT_DATA, SourceArgs};
-use crate::cli::{progress, rebuild_ledger};
+use crate::cli::{progress, recover_store};
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The surviving node, like `product-3`, which must be stopped; or `financial`.
+    /// The surviving node, like `product-3`, which must be stopped; or a store: `customer`, `product` or `financial`.
     name: String,
     /// Where the new data directories go, one for each node of the group.
     #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
+    /// Go on with the running database, although it is empty or an old copy. What it lacks is lost for good.
+    #[arg(long, conflicts_with = "into")]
+    accept_loss: bool,
     /// The cluster file [default: the one in the data directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -31,11 +34,14 @@ pub struct RecoverArgs {
 
 pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let Some(into) = &args.into else {
-        if args.name != Role::Financial.to_string() {
-            let message = "--into <DIR> is required, except for `recover financial`\n";
-            clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit();
-        }
-        return rebuild_ledger::rebuild(&SourceArgs::new(args.data, args.config)).await;
+        let source = SourceArgs::new(args.data, args.config);
+        let message = match Role::GROUPS.into_iter().find(|role| role.to_string() == args.name) {
+            Some(Role::Financial) => return recover_store::rebuild_ledger(&source).await,
+            Some(role) if args.accept_loss => return recover_store::accept_loss(&source, role).await,
+            Some(_) => "--accept-loss is required: what this database lacks will be lost for good\n",
+            None => "--into <DIR> is required to recover from a node\n",
+        };
+        clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit();
     };
     let (file, home) = cluster_file(&args)?;
     // The printed commands may be run from another directory.
@@ -114,7 +120,14 @@ mod tests {
         std::fs::write(data.join("cluster.toml"), now.to_toml().unwrap()).unwrap();
         let found = |config: Option<&Path>, data: Option<&Path>| {
             let [config, data] = [config, data].map(|path| path.map(Path::to_owned));
-            cluster_file(&RecoverArgs { name: "product-1".into(), into: None, config, data }).unwrap()
+            cluster_file(&RecoverArgs {
+                name: "product-1".into(),
+                into: None,
+                accept_loss: false,
+                config,
+                data,
+            })
+            .unwrap()
         };
         assert_eq!(found(Some(&config), None), (now.clone(), data.clone()));
         assert_eq!(found(None, Some(&data)), (now, data.clone()));

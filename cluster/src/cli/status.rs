@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -263,7 +263,9 @@ fn describe(verdict: &Verdict) -> String {
 fn groups(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
     let latest = |role| {
         let nodes = status.of_role(role);
-        nodes.filter(|node| node.term.or(node.epoch).is_some()).max_by_key(|node| node.epoch_or_term())
+        nodes
+            .filter(|node| node.term.or(node.epoch).is_some())
+            .max_by_key(|node| (!node.stray, node.epoch_or_term()))
     };
     let customer = latest(Role::Customer).map(|node| {
         let coordinator = node.epoch_coordinator.as_deref().unwrap_or("nobody");
@@ -350,6 +352,11 @@ pub async fn health(args: HealthArgs) -> anyhow::Result<ExitCode> {
         health.lines().for_each(|line| out::line(&out::wrap(&line)));
     }
     Ok(ExitCode::from(health.level as u8))
+}
+
+/// The verdict of `health --config FILE`.
+pub async fn health_of(file: &Path) -> Health {
+    check(&DataArgs { data: PathBuf::new(), config: Some(file.into()) }).await.unwrap_or_else(Health::unknown)
 }
 
 async fn check(args: &DataArgs) -> anyhow::Result<Health> {

@@ -23,13 +23,15 @@ pub(super) fn table(status: &ClusterStatus, checkup: &Checkup) -> String {
     remarks.fold(table.trim_fmt(), |text, remark| text + "\n" + &out::wrap(&remark))
 }
 
-/// Why processes are not ready, except for frontends that wait for a database.
+/// Why processes are not ready, except for frontends that wait for a database, and for alarms, which the health lists.
 pub(super) fn reasons(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> {
     grouped(status, |process| {
         let why = process.not_ready_because.as_ref()?;
         let is_obvious =
             process.condition == Condition::Paused || waits_for_database(status, checkup, process);
-        (!is_obvious).then(|| format!("{}, {why}", process.condition))
+        let is_alarm =
+            process.lasting_alarm().is_some() || process.alarms.iter().any(|alarm| alarm.detail == *why);
+        (!is_obvious && !is_alarm).then(|| format!("{}, {why}", process.condition))
     })
 }
 
@@ -68,7 +70,7 @@ fn row(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> [S
     };
     [
         process.name.clone(),
-        state,
+        process.alarms.first().map_or(state, |alarm| alarm.kind.replace('_', " ")),
         number(process.pid.map(u64::from)),
         process.address.to_string(),
         role(status, process),
@@ -81,6 +83,7 @@ fn row(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> [S
 /// Its role in its group if it reports one, or else in the cluster.
 fn role(status: &ClusterStatus, process: &ProcessStatus) -> String {
     let role = match (&process.roster, process.raft_role.as_deref()) {
+        _ if process.stray => "stray",
         (Some(roster), _) if process.outside_because.is_some() || !roster.contains(&process.name) => {
             "observer"
         }

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE};
 use agora_admin::internal::{ClusterStatus, ProcessStatus, belongs_here, lost_quorum, on_disk, standard};
 use agora_admin::{
-    Checksums, Checkup, ClusterError, Condition, Endpoints, INTERRUPTED, interrupted, listen, out, tier_name,
-    time,
+    Checksums, Checkup, ClusterError, Condition, Endpoints, INTERRUPTED, group_remarks, interrupted, listen,
+    out, tier_name, time,
 };
 use agora_console::Mode;
 use agora_launcher::internal::StartOptions;
@@ -20,7 +20,7 @@ use agora_process::internal::ClusterConfig;
 use agora_process::{Role, Tls};
 use clap::Args;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::console::{check_port, serve_console};
 use crate::cli::request::print_progress;
@@ -31,6 +31,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(600);
 /// Progress is printed once startup takes longer than this.
 const PROGRESS_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -83,7 +84,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let served = async {
         control = Some(serve_control(cluster.clone(), stop.clone())?);
         let missing = tokio::select! {
-            missing = cluster.wait_serving(all_within, enough_within) => missing?,
+            missing = wait_for_startup(&cluster, all_within, enough_within) => missing?,
             () = print_progress_if_slow(&cluster) => return Ok(()),
             () = stop.cancelled() => return Ok(()),
         };
@@ -93,14 +94,17 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         was_ready = true;
         supervise(&cluster, print_event);
         let databases = cluster.probe_groups().await;
-        announce(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?;
+        print(
+            announcement(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?,
+        )
+        .await;
         missing.iter().for_each(|why| out::note(&why.to_string()));
         stop.run_until_cancelled(print_events(&cluster, databases)).await;
         anyhow::Ok(())
     };
     let served = served.await;
     if was_ready && !args.json {
-        out::line("stopping");
+        print("stopping".into()).await;
     }
     let killed = cluster.stop().await;
     drop(control);
@@ -112,6 +116,28 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         return Ok(interrupted());
     }
     Ok(if shutdown.hurry.is_cancelled() { ExitCode::from(INTERRUPTED) } else { ExitCode::SUCCESS })
+}
+
+/// Returns why some processes are not ready. An alarm is no reason to give up, since its remedy needs a running cluster.
+async fn wait_for_startup(
+    cluster: &Cluster,
+    all_within: Duration,
+    enough_within: Duration,
+) -> Result<Vec<ClusterError>, ClusterError> {
+    let failure = tokio::select! {
+        served = cluster.wait_serving(all_within, enough_within) => match served {
+            Err(late @ ClusterError::NotReady { .. }) => late,
+            served => return served,
+        },
+        exits = cluster.wait_for_alarms() => return Ok(exits),
+    };
+    let has_alarm = cluster.probe_groups().await.processes.iter().any(|node| node.lasting_alarm().is_some());
+    if has_alarm { Ok(vec![failure]) } else { Err(failure) }
+}
+
+/// Prints to standard output. A full pipe must not keep the launcher from supervising or from stopping.
+async fn print(text: String) {
+    drop(timeout(PRINT_TIMEOUT, tokio::task::spawn_blocking(move || out::line(&text))).await);
 }
 
 /// Reports bad certificates now, rather than after a timeout. Only a bad admin certificate is fatal, since
@@ -176,6 +202,7 @@ fn cluster_file(args: &UpArgs) -> anyhow::Result<ClusterConfig> {
 /// What `up --json` prints when the cluster is ready.
 #[derive(Debug, Serialize)]
 struct Ready {
+    /// False if an alarm keeps a store from serving.
     ready: bool,
     buyer: Vec<String>,
     seller: Vec<String>,
@@ -194,15 +221,20 @@ struct Started {
     metrics: String,
 }
 
-async fn announce(
+async fn announcement(
     cluster: &Cluster,
     console: String,
     missing: &[ClusterError],
     took: Duration,
     json: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     let status = cluster.probe(Checksums::Skip).await;
     let Endpoints { buyer, seller, customer_db, product_db, financial } = cluster.endpoints();
+    let is_out = |role: &Role| {
+        status.of_role(*role).any(|node| node.lasting_alarm().is_some())
+            && status.of_role(*role).all(|node| !node.ready)
+    };
+    let out = Role::GROUPS.into_iter().find(is_out);
     if json {
         let started = |process: &ProcessStatus| {
             Some(Started {
@@ -213,13 +245,23 @@ async fn announce(
             })
         };
         let processes = status.processes.iter().filter_map(started).collect();
-        let ready =
-            Ready { ready: true, buyer, seller, customer_db, product_db, financial, console, processes };
-        out::line(&serde_json::to_string(&ready)?);
-        return Ok(());
+        let ready = Ready {
+            ready: out.is_none(),
+            buyer,
+            seller,
+            customer_db,
+            product_db,
+            financial,
+            console,
+            processes,
+        };
+        return Ok(serde_json::to_string(&ready)?);
     }
-    let ready = readiness(&status.processes, missing);
-    out::line(&format!("{ready}, after {:.1} s.\n", took.as_secs_f64()));
+    let ready = match out {
+        Some(role) => format!("The {} can't serve (`agora health` says what to do)", tier_name(role)),
+        None => readiness(&status.processes, missing),
+    };
+    let mut lines = vec![format!("{ready}, after {:.1} s.\n", took.as_secs_f64())];
     for (what, at) in [
         ("console", console),
         ("buyers", buyer.join(" ")),
@@ -229,7 +271,7 @@ async fn announce(
         ("financial service", financial),
         ("data and logs", cluster.config().data.display().to_string()),
     ] {
-        out::line(&format!("  {what:<18} {at}"));
+        lines.push(format!("  {what:<18} {at}"));
     }
     let elsewhere: Vec<_> = status
         .processes
@@ -238,28 +280,28 @@ async fn announce(
         .map(|p| p.name.as_str())
         .collect();
     if !elsewhere.is_empty() {
-        out::line(&format!("  {:<18} {}", "on other machines", elsewhere.join(" ")));
+        lines.push(format!("  {:<18} {}", "on other machines", elsewhere.join(" ")));
     }
     let usual = standard(STANDARD_BASE, PathBuf::new())?;
     let is_frontend = |(role, ..): &(Role, &str, &HostPort)| !role.is_group();
     if cluster.config().processes().filter(is_frontend).ne(usual.processes().filter(is_frontend)) {
         let (buyer, seller) = (buyer.join(","), seller.join(","));
-        out::line(&format!(
+        lines.push(format!(
             "\nThe clients use the default ports. To use this cluster:\n  export \
              AGORA_BUYER_SERVERS={buyer}\n  export AGORA_SELLER_SERVERS={seller}"
         ));
     }
     if let Some(tls) = &cluster.config().tls {
-        out::line(&format!("\nThe clients need the CA:\n  export AGORA_CA_CERT={}", tls.ca.display()));
+        lines.push(format!("\nThe clients need the CA:\n  export AGORA_CA_CERT={}", tls.ca.display()));
     }
     let data = &cluster.config().data;
     let is_usual = std::path::absolute(DEFAULT_DATA).is_ok_and(|usual| *data == usual);
     let data_flag = if is_usual { String::new() } else { format!(" --data {}", data.display()) };
-    out::line(&format!(
+    lines.push(format!(
         "\nCtrl-C stops everything. From another terminal, run `agora status{data_flag}`, or likewise \
          health, logs,\nstop, kill, pause, resume, restart, replace-node, add-node or remove-node."
     ));
-    Ok(())
+    Ok(lines.join("\n"))
 }
 
 /// Says how many local processes are ready, given the failures of the startup wait.
@@ -268,7 +310,10 @@ async fn announce(
 /// not ready during an epoch change, as when the last member joins.
 fn readiness(processes: &[ProcessStatus], missing: &[ClusterError]) -> String {
     let is_late = |process: &&ProcessStatus| {
-        !process.ready && (!process.up || missing.iter().any(|failure| concerns(failure, &process.name)))
+        !process.ready
+            && (!process.up
+                || process.lasting_alarm().is_some()
+                || missing.iter().any(|failure| concerns(failure, &process.name)))
     };
     let here = || processes.iter().filter(|process| process.condition != Condition::Elsewhere);
     let late: Vec<&str> = here().filter(is_late).map(|process| process.name.as_str()).collect();
@@ -299,10 +344,17 @@ fn print_event(event: &str) {
     out::note(&format!("{} {event}", humantime::format_rfc3339_seconds(SystemTime::now())));
 }
 
-/// Prints the leader and epoch changes since this status, and quorums lost and regained. Never returns.
+/// Prints alarms, the leader and epoch changes since this status, and quorums lost and regained. Never returns.
 async fn print_events(cluster: &Cluster, mut status: ClusterStatus) {
-    let mut last = BTreeMap::new();
+    let (mut last, mut printed) = (BTreeMap::new(), BTreeSet::new());
     loop {
+        printed.retain(|(name, _)| status.processes.iter().any(|node| node.name == *name && !node.ready));
+        let alarms =
+            status.processes.iter().flat_map(|node| node.alarms.iter().map(move |it| (&node.name, it)));
+        let new = alarms.filter(|(name, alarm)| printed.insert(((*name).clone(), alarm.kind.clone())));
+        group_remarks(new.map(|(name, alarm)| (name.as_str(), alarm.detail.clone())))
+            .iter()
+            .for_each(|it| print_event(it));
         for role in Role::GROUPS {
             let tier = tier_name(role);
             let Some(now) = group_state(cluster, &status, role).await else { continue };

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use agora_admin::internal::Takeover;
+use agora_backup::internal::snapshot_with_ledger;
 use agora_clients::model::{Address, Page, Restock};
 use agora_clients::{BuyerClient, ItemId, SellerClient};
 use agora_cluster::backup::Archive;
@@ -12,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::common::{cluster, restart, text, until};
+use crate::common::{TIMEOUT, cluster, restart, text, until};
 use crate::market::{card, lamp, log_in, sign_up, until_version};
 
 const STOCK: u64 = 1_000_000;
@@ -92,7 +94,12 @@ async fn every_cut_balances_while_lines_are_refunded_and_a_lost_ledger_gets_its_
     done(&["kill", "financial"], data);
     fs::remove_dir_all(target.data_of("financial")).unwrap();
     done(&["restart", "financial"], data);
-    assert!(text(&cluster(&["audit"], data).stdout).contains("of 49.80 was not paid back"));
+    assert!(text(&cluster(&["audit"], data).stderr).contains("recover financial"));
+    let config = (&target).into();
+    let emptied = Takeover::find(&config, agora_process::Role::Financial, TIMEOUT).await.unwrap().group;
+    let mut cut = snapshot_with_ledger(&config, Some(emptied), TIMEOUT).await.unwrap();
+    let mismatches = Books::read(&mut cut).unwrap().audit().mismatches;
+    assert!(mismatches.iter().any(|it| it.to_string().contains("of 49.80 was not paid back")));
     assert!(done(&["recover", "financial"], data).contains(&format!("Rebuilt {count} refunds")));
     assert_eq!((rows("refunds", data), &balanced(data)["in_flight"]), (refunds, &0.into()));
 }

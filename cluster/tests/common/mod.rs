@@ -259,6 +259,19 @@ pub fn run_in(directory: &Path, words: &str) -> (i32, String) {
     (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
 }
 
+/// Waits until `health --json` has this exit code and says all of these things. Returns its output.
+pub fn until_health(directory: &Path, source: &str, code: i32, wanted: &[&str]) -> String {
+    let mut health = (0, String::new());
+    until(&format!("health {source} exits with {code} and says {wanted:?}"), || {
+        let before = std::mem::replace(&mut health, run_in(directory, &format!("health --json {source}")));
+        if health != before {
+            println!("{health:?}");
+        }
+        health.0 == code && wanted.iter().all(|text| health.1.contains(text))
+    });
+    health.1
+}
+
 /// A process that is killed when the test ends.
 pub struct Background(pub Child);
 

@@ -91,11 +91,7 @@ impl Site {
     }
 
     fn until_health(&self, source: &str, code: i32, text: &str) {
-        until(&format!("health {source} exits with {code} and says {text}"), || {
-            let health = run_in(self.home.path(), &format!("health --json {source}"));
-            println!("{health:?}");
-            health.0 == code && health.1.contains(text)
-        });
+        until_health(self.home.path(), source, code, &[text]);
     }
 
     /// Presents `holder`, a path without its extension.
@@ -479,4 +475,26 @@ fn health_reports_an_expired_public_certificate_from_any_machine() {
     until_health(1, "public certificate expired");
     site.run("cert shop --tls public --role frontend --host shop.example --days 5");
     until_health(0, "public certificate expires");
+}
+
+#[test]
+#[ignore = "slow"]
+fn emptied_stores_are_refused_and_recovered_without_a_launcher() {
+    let site = Site::new(1);
+    let serve = |name| site.spawn(&format!("serve {name}"));
+    let mut running: std::collections::BTreeMap<_, _> =
+        site.file.processes().map(|(_, name, _)| (name, serve(name))).collect();
+    site.until_healthy();
+    for (name, way_out) in
+        [("customer-1", "recover customer --accept-loss"), ("financial", "recover financial")]
+    {
+        running.remove(name);
+        fs::remove_dir_all(site.file.data_of(name)).unwrap();
+        running.insert(name, serve(name));
+        site.until_health("--config small.toml", 2, way_out);
+        assert_eq!(run_in(site.home.path(), "backup shop.bak --config small.toml").0, 1);
+        site.run(&format!("{way_out} --config small.toml"));
+        site.until_healthy();
+    }
+    site.run("backup shop.bak --config small.toml");
 }

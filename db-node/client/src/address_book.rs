@@ -73,7 +73,8 @@ fn all_healthy(nodes: &Nodes) -> bool {
 
 fn next_node(nodes: &Nodes, turn: usize, connector: &Connector) -> Option<(usize, Channel)> {
     let all = nodes.all();
-    let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.is_removed()).collect();
+    let present: Vec<_> =
+        all.iter().enumerate().filter(|(_, node)| !node.is_removed() && node.is_ours()).collect();
     let (index, node) = present.get(turn.checked_rem(present.len())?)?;
     Some((*index, node.channel(connector).ok()?))
 }

@@ -113,6 +113,8 @@ impl Late {
 pub(crate) struct Attempts {
     pub(crate) kind: Kind,
     pub(crate) on_overload: OnOverload,
+    /// The id of the shop in which the call must stay, or 0 for any.
+    pub(crate) shop: u64,
     pub(crate) deadline: Instant,
     /// Attempts that may have taken effect.
     in_doubt: usize,
@@ -124,16 +126,17 @@ pub(crate) struct Attempts {
     /// Nodes that left the outcome unknown, usually by a timeout that a retry there would hit again.
     pub(crate) silent: Vec<usize>,
     /// The cause to report if no attempt succeeds.
-    last: Cow<'static, str>,
+    pub(crate) last: Cow<'static, str>,
     /// Allocated on first use.
     pauses: Option<Box<ExponentialBackoff>>,
 }
 
 impl Attempts {
-    pub(crate) fn new(kind: Kind, on_overload: OnOverload, deadline: Instant) -> Self {
+    pub(crate) fn new(kind: Kind, on_overload: OnOverload, shop: u64, deadline: Instant) -> Self {
         Attempts {
             kind,
             on_overload,
+            shop,
             deadline,
             in_doubt: 0,
             hedged_until: None,

@@ -9,7 +9,9 @@ use std::time::Duration;
 use agora_net::hedged;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
+use agora_proto::shop::{self, Description};
 use backon::{BackoffBuilder, ExponentialBuilder};
+use prost::Message;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +22,7 @@ use crate::connector::Connector;
 use crate::detector;
 use crate::node::Node;
 use crate::pipeline::Pipeline;
+use crate::rivals::Answer;
 
 /// Bounds of the reconnect backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -61,10 +64,14 @@ pub(crate) async fn maintain(
         () = stop.cancelled() => {}
         () = node.until_removed() => {}
     }
-    if let Some(pipeline) = node.pipeline() {
-        pipeline.close();
-    }
+    disconnect(&node, &connector);
+}
+
+fn disconnect(node: &Node, connector: &Connector) {
     node.disconnected();
+    if let Some(view) = &connector.view {
+        view.hear(node, Answer::Silent);
+    }
 }
 
 struct Stream {
@@ -72,6 +79,7 @@ struct Stream {
     replies: tonic::Streaming<Reply>,
     /// A first estimate, from the handshake.
     rtt: Duration,
+    answer: Answer,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +88,8 @@ enum OpenError {
     Connect(#[from] tonic::transport::Error),
     #[error("{0}")]
     Refused(#[from] tonic::Status),
+    #[error("the node's description can't be read")]
+    Description,
 }
 
 async fn connect(node: &Node, connector: &Connector) -> Option<Stream> {
@@ -91,9 +101,20 @@ async fn open(node: &Node, connector: &Connector) -> Result<Stream, OpenError> {
     let channel: Channel = connector.dialer.connect(connector.endpoint(&node.address)?).await?;
     let began = Instant::now();
     let (pipeline, to_write) = Pipeline::new();
-    let replies = DatabaseClient::new(channel).pipeline(Coalesced::new(to_write)).await?;
+    let mut request = tonic::Request::new(Coalesced::new(to_write));
+    if let Some(value) = connector.wanted.to_header().and_then(|text| text.parse().ok()) {
+        request.metadata_mut().insert(shop::HEADER, value);
+    }
+    let replies = DatabaseClient::new(channel).pipeline(request).await?;
     let rtt = began.elapsed();
-    Ok(Stream { pipeline: Arc::new(pipeline), replies: replies.into_inner(), rtt })
+    let answer = match replies.metadata().get_bin(shop::DESCRIPTION_KEY) {
+        Some(value) => {
+            let described = value.to_bytes().ok().and_then(|bytes| Description::decode(bytes).ok());
+            Answer::Described(Box::new(described.ok_or(OpenError::Description)?))
+        }
+        None => Answer::Older,
+    };
+    Ok(Stream { pipeline: Arc::new(pipeline), replies: replies.into_inner(), rtt, answer })
 }
 
 /// Write coalescing. The first call after an idle period yields once, so that tasks that are already runnable
@@ -133,8 +154,11 @@ async fn serve(
     attempt_timeout: Duration,
     connected: &Notify,
 ) -> Option<Stream> {
-    let Stream { pipeline, replies, rtt } = stream;
+    let Stream { pipeline, replies, rtt, answer } = stream;
     tracing::debug!(node = node.name, address = %node.address, "connected");
+    if let Some(view) = &connector.view {
+        view.hear(node, answer);
+    }
     node.connected(Arc::clone(&pipeline));
     connected.notify_waiters();
     let monitor = detector::monitor(Arc::clone(&pipeline), attempt_timeout, rtt);
@@ -143,8 +167,7 @@ async fn serve(
     tokio::select! {
         biased;
         () = &mut deliver => {
-            node.disconnected();
-            pipeline.close();
+            disconnect(node, connector);
             None
         }
         replacement = detector::when_stalled(&pipeline, attempt_timeout / 2, || connect(node, connector)) => {

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use agora_net::{Dialer, HANDSHAKE_TIMEOUT, HostPort};
+use agora_proto::shop::Wanted;
 use tonic::transport::Endpoint;
+
+use crate::shop_view::ShopView;
 
 /// The HTTP/2 keep-alive interval and timeout, which detect a dead host.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
@@ -17,6 +20,9 @@ const FRAME_BYTES: u32 = 256 << 10;
 pub(crate) struct Connector {
     pub dialer: Dialer,
     pub timeout: Duration,
+    pub wanted: Wanted,
+    /// Set if the client calls only the shop's group.
+    pub view: Option<ShopView>,
 }
 
 impl Connector {

@@ -12,6 +12,7 @@ use agora_proto::common::Code;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{StatusReply, StatusRequest, call};
 use agora_proto::limits::COMMAND_BYTES;
+use agora_proto::shop::{Identity, Store, Wanted};
 use agora_proto::system::Header;
 use agora_telemetry::Span;
 use bytes::Bytes;
@@ -33,6 +34,7 @@ use crate::options::Options;
 use crate::pipeline::{Failed, Outcome, Pipeline};
 use crate::routing::choose;
 use crate::schema::{self, Commands, Schema};
+use crate::shop_view::ShopView;
 
 /// The retry delay suggested when this client is at its own in-flight limit.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -59,12 +61,19 @@ const LEADER_READS_MAX: usize = 32;
 pub struct Database<S> {
     group: Arc<Group>,
     on_overload: OnOverload,
+    /// The id of the only shop that this handle calls, or 0.
+    shop: u64,
     schema: PhantomData<fn() -> S>,
 }
 
 impl<S> Clone for Database<S> {
     fn clone(&self) -> Self {
-        Database { group: Arc::clone(&self.group), on_overload: self.on_overload, schema: PhantomData }
+        Database {
+            group: Arc::clone(&self.group),
+            on_overload: self.on_overload,
+            shop: self.shop,
+            schema: PhantomData,
+        }
     }
 }
 
@@ -73,6 +82,37 @@ impl<S: Schema> Database<S> {
     /// background. Unless [`Options::only_node`] is set, it follows the group's members and their addresses. For the
     /// customer group, that takes at least one member's name.
     pub fn new(nodes: Vec<(String, HostPort)>, options: Options, dialer: Dialer) -> Self {
+        Self::wanting(nodes, options, dialer, Wanted::Any)
+    }
+
+    /// A client whose streams all ask for this group.
+    #[doc(hidden)]
+    pub fn wanting(nodes: Vec<(String, HostPort)>, options: Options, dialer: Dialer, wanted: Wanted) -> Self {
+        Self::build(nodes, options, dialer, wanted, None)
+    }
+
+    /// A client that calls only the shop's group. Clients that share a view call the same shop.
+    #[doc(hidden)]
+    pub fn of_shop(
+        nodes: Vec<(String, HostPort)>,
+        options: Options,
+        dialer: Dialer,
+        view: &ShopView,
+    ) -> Self {
+        let database =
+            Self::build(nodes, options, dialer, Wanted::Shop(Identity::default()), Some(view.clone()));
+        let store = Store::ALL.into_iter().find(|store| store.name() == S::DATABASE).unwrap_or_default();
+        view.register(store, Arc::clone(&database.group.nodes), Arc::clone(&database.group.connected));
+        database
+    }
+
+    fn build(
+        nodes: Vec<(String, HostPort)>,
+        options: Options,
+        dialer: Dialer,
+        wanted: Wanted,
+        view: Option<ShopView>,
+    ) -> Self {
         let nodes =
             nodes.into_iter().map(|(name, address)| Arc::new(Node::new(name, address))).collect::<Vec<_>>();
         let group = Group {
@@ -81,7 +121,7 @@ impl<S: Schema> Database<S> {
             is_deduplicated: schema::is_deduplicated::<S>,
             nodes: Arc::new(Nodes::new(nodes, options.moves.clone())),
             calls: Semaphore::new(options.calls_max.min(Semaphore::MAX_PERMITS)),
-            connector: Connector { dialer, timeout: options.connect_timeout },
+            connector: Connector { dialer, timeout: options.connect_timeout, wanted, view },
             options,
             leader: Arc::new(Leader::unknown()),
             turn: AtomicUsize::new(rand::random_range(0..1024 * BATCH_CALLS)),
@@ -89,13 +129,18 @@ impl<S: Schema> Database<S> {
             sessions: SessionPool::shared(),
             started: OnceLock::new(),
         };
-        Database { group: Arc::new(group), on_overload: OnOverload::FailFast, schema: PhantomData }
+        Database { group: Arc::new(group), on_overload: OnOverload::FailFast, shop: 0, schema: PhantomData }
     }
 
     /// A handle on the same connections for other message types. Only `compat` modules need it.
     #[doc(hidden)]
     pub fn cast<T>(&self) -> Database<T> {
-        Database { group: Arc::clone(&self.group), on_overload: self.on_overload, schema: PhantomData }
+        Database {
+            group: Arc::clone(&self.group),
+            on_overload: self.on_overload,
+            shop: self.shop,
+            schema: PhantomData,
+        }
     }
 
     /// Connects now, on the current runtime, so that calls can come from other runtimes.
@@ -108,6 +153,23 @@ impl<S: Schema> Database<S> {
     #[must_use]
     pub fn patient(&self) -> Self {
         Database { on_overload: OnOverload::Retry, ..self.clone() }
+    }
+
+    /// Makes this handle's calls fail once the client has moved on to another shop, as after a restore.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pinned(self) -> Self {
+        Database { shop: self.shop(), ..self }
+    }
+
+    /// Why all calls fail at once, if the nodes are known not to be the shop's.
+    #[doc(hidden)]
+    pub fn foreign_because(&self) -> Option<String> {
+        self.group.nodes.foreign_because()
+    }
+
+    fn shop(&self) -> u64 {
+        if self.shop == 0 { self.group.shop() } else { self.shop }
     }
 
     /// Executes a command. Retries at other nodes until the deadline, which the idempotency key makes safe.
@@ -156,7 +218,7 @@ impl<S: Schema> Database<S> {
         deadline: std::time::Instant,
     ) -> Result<S::Response, CallError> {
         let body = [command.encode_to_vec(), header.encode_to_vec()].concat();
-        let mut attempts = Attempts::new(Kind::Command, self.on_overload, deadline.into());
+        let mut attempts = Attempts::new(Kind::Command, self.on_overload, self.shop(), deadline.into());
         let response = self.group.call(body.into(), &mut attempts).await.or_else(from_older_node::<S>)?;
         S::Response::decode(response)
             .map_err(|error| CallError::OutcomeUnknown(format!("the node's response can't be read: {error}")))
@@ -183,7 +245,7 @@ impl<S: Schema> Database<S> {
         query: &S::Query,
         deadline: std::time::Instant,
     ) -> Result<R, CallError> {
-        let mut attempts = Attempts::new(Kind::Query, self.on_overload, deadline.into());
+        let mut attempts = Attempts::new(Kind::Query, self.on_overload, self.shop(), deadline.into());
         let response = self
             .group
             .call(query.encode_to_vec().into(), &mut attempts)
@@ -297,6 +359,10 @@ impl Group {
         permit.ok_or(CallError::Overloaded { retry_after: RETRY_AFTER })
     }
 
+    fn shop(&self) -> u64 {
+        self.connector.view.as_ref().map_or(0, ShopView::shop)
+    }
+
     fn in_flight(&self) -> usize {
         self.options.calls_max.saturating_sub(self.calls.available_permits())
     }
@@ -315,10 +381,12 @@ impl Group {
     }
 
     /// The next node to try and the current time. Waits for a connection if there is none; `None` at the
-    /// deadline.
-    async fn node_for(&self, attempts: &Attempts) -> Option<(usize, Arc<Node>, Instant)> {
+    /// deadline, or if the nodes are not those of the call's shop.
+    async fn node_for(&self, attempts: &mut Attempts) -> Option<(usize, Arc<Node>, Instant)> {
         let preferred = match (attempts.kind, self.commands) {
             (Kind::Command, Commands::ToTheLeader) => self.leader.index(),
+            // A leader's state is hardly ever stale, so this bug would rarely show there.
+            (Kind::Query, _) if agora_sabotage::breaks(agora_sabotage::Promise::FreshReads) => None,
             (Kind::Query, Commands::ToTheLeader) if self.in_flight() <= LEADER_READS_MAX => {
                 self.leader.index()
             }
@@ -332,8 +400,20 @@ impl Group {
             if now >= attempts.deadline {
                 return None;
             }
-            if let Some((index, node)) = self.choose(now, turn, preferred, attempts) {
+            let chosen = self.choose(now, turn, preferred, attempts);
+            if attempts.shop != 0 && attempts.shop != self.shop() {
+                attempts.last = "another shop has replaced the one in which this work began".into();
+                return None;
+            }
+            if let Some((index, node)) = chosen {
                 return Some((index, node, now));
+            }
+            if let Some(why) = self.nodes.foreign_because() {
+                attempts.last = why.into();
+                return None;
+            }
+            if let Some(why) = self.nodes.unused_because() {
+                attempts.last = why.into();
             }
             Box::pin(timeout_at(attempts.deadline, connected)).await.ok()?;
         }

@@ -113,7 +113,7 @@ pub(crate) async fn watch(
             let mut pause = FAST_POLL;
             if let Some(&(polled, node)) = present.get(turn % present.len().max(1)) {
                 let status = match node.channel(&connector) {
-                    Ok(channel) if !is_silent(node) => raft_status(channel).await,
+                    Ok(channel) if node.is_ours() && !is_silent(node) => raft_status(channel).await,
                     _ => None,
                 };
                 let is_known = view.observe(polled, status, &leader, &nodes, &on_added);

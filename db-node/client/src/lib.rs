@@ -8,6 +8,7 @@
 //! - `operations`: typed wrappers for the operator's commands and the signing keys.
 //! - `attempts`: the retry state of one call, and how it fails.
 //! - `routing`: node selection.
+//! - `rivals`, `shop_view`: which nodes are the shop's, as a rule and as applied to running clients.
 //! - `node`, `nodes`: the health of one node, and the member list.
 //! - `connector`, `connection`: channel settings, and the task that keeps a stream open.
 //! - `pipeline`: calls in flight on one stream, matched by id.
@@ -30,8 +31,10 @@ mod nodes;
 mod operations;
 mod options;
 mod pipeline;
+mod rivals;
 mod routing;
 mod schema;
+mod shop_view;
 
 pub use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply, status_reply};
 pub use attempts::CallError;
@@ -47,5 +50,7 @@ pub mod internal {
     pub use crate::operations::{
         any_purchase, last_backup, record_backup, rotate_signing_key, set_disabled, signing_keys,
     };
+    pub use crate::rivals::{Answer, Choice, Heard, Verdict};
     pub use crate::schema::{Customer, Ledger, Product};
+    pub use crate::shop_view::{ShopView, describe};
 }

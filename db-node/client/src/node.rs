@@ -11,6 +11,7 @@ use tonic::transport::Channel;
 
 use crate::connector::Connector;
 use crate::pipeline::Pipeline;
+use crate::rivals::{Answer, Verdict};
 
 /// How long a node is suspect after a failure. Doubles with each consecutive one.
 const PENALTY_MIN: Duration = Duration::from_millis(100);
@@ -24,10 +25,13 @@ pub(crate) struct Node {
     /// Cancelled when the node leaves the group or this address.
     removed: CancellationToken,
     state: Mutex<State>,
+    /// What it last said about its group, if the client asks.
+    pub(crate) answer: Mutex<Answer>,
 }
 
 struct State {
     pipeline: Option<Arc<Pipeline>>,
+    verdict: Verdict,
     failures: u32,
     /// When the last failure was counted.
     failed: Option<Instant>,
@@ -37,7 +41,7 @@ struct State {
 /// How likely a node is to answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
-    /// There is no stream to it.
+    /// There is no stream to it, or it is not known to be the shop's.
     Down,
     /// It is connected, but a probe is overdue.
     Silent,
@@ -49,9 +53,10 @@ pub(crate) enum Health {
 
 impl Node {
     pub(crate) fn new(name: String, address: HostPort) -> Self {
-        let state = State { pipeline: None, failures: 0, failed: None, suspect_until: None };
+        let state =
+            State { pipeline: None, verdict: Verdict::Ours, failures: 0, failed: None, suspect_until: None };
         let (channel, removed) = (OnceLock::new(), CancellationToken::new());
-        Node { name, address, channel, removed, state: Mutex::new(state) }
+        Node { name, address, channel, removed, state: Mutex::new(state), answer: Mutex::default() }
     }
 
     pub(crate) fn channel(&self, connector: &Connector) -> Result<Channel, String> {
@@ -74,13 +79,30 @@ impl Node {
     }
 
     pub(crate) fn pipeline(&self) -> Option<Arc<Pipeline>> {
-        self.state.lock().pipeline.clone()
+        let state = self.state.lock();
+        state.pipeline.clone().filter(|_| state.verdict == Verdict::Ours)
+    }
+
+    pub(crate) fn is_ours(&self) -> bool {
+        self.state.lock().verdict == Verdict::Ours
+    }
+
+    pub(crate) fn verdict(&self) -> Verdict {
+        self.state.lock().verdict.clone()
+    }
+
+    pub(crate) fn set_verdict(&self, verdict: Verdict) {
+        let before = std::mem::replace(&mut self.state.lock().verdict, verdict.clone());
+        if let (Verdict::Ours | Verdict::Undecided(_), Verdict::Foreign(why)) = (before, verdict) {
+            tracing::warn!(node = self.name, why, "a node is not the shop's, and gets no calls");
+        }
     }
 
     pub(crate) fn health(&self, now: Instant) -> Health {
         let state = self.state.lock();
         match (&state.pipeline, state.suspect_until) {
             (None, _) => Health::Down,
+            _ if state.verdict != Verdict::Ours => Health::Down,
             (Some(pipeline), _) if pipeline.liveness.is_silent() => Health::Silent,
             (Some(_), Some(until)) if now < until => Health::Suspect,
             (Some(_), _) => Health::Good,
@@ -89,12 +111,15 @@ impl Node {
 
     /// Installs a new stream and resets the failure count.
     pub(crate) fn connected(&self, pipeline: Arc<Pipeline>) {
-        let pipeline = Some(pipeline);
-        *self.state.lock() = State { pipeline, failures: 0, failed: None, suspect_until: None };
+        let mut state = self.state.lock();
+        state.pipeline = Some(pipeline);
+        (state.failures, state.failed, state.suspect_until) = (0, None, None);
     }
 
+    /// Removes the stream, and fails its calls in flight.
     pub(crate) fn disconnected(&self) {
-        self.state.lock().pipeline = None;
+        let pipeline = self.state.lock().pipeline.take();
+        pipeline.inspect(|pipeline| pipeline.close());
     }
 
     pub(crate) fn answered(&self) {

@@ -14,6 +14,7 @@ use agora_proto::database::{MovedMember, RaftMember};
 use parking_lot::{Mutex, RwLock};
 
 use crate::node::Node;
+use crate::rivals::{Answer, SHRUNK_MEMBERS_MIN, Verdict};
 
 /// Nodes by index. A removed one stays until its index is reused.
 pub(crate) type All = Arc<Vec<Arc<Node>>>;
@@ -43,6 +44,29 @@ impl Nodes {
         self.all.read().iter().position(|node| node.name == name && !node.is_removed())
     }
 
+    /// Why a call need not wait for a node: none is the shop's, and most never will be.
+    pub(crate) fn foreign_because(&self) -> Option<String> {
+        let (mut undecided, mut foreign) = (0, Vec::new());
+        for node in self.all().iter().filter(|node| !node.is_removed()) {
+            match node.verdict() {
+                Verdict::Ours => return None,
+                Verdict::Undecided(_) => undecided += 1,
+                Verdict::Foreign(why) => foreign.push(format!("{}: {why}", node.name)),
+            }
+        }
+        (foreign.len() > undecided).then(|| foreign.swap_remove(0))
+    }
+
+    /// Why some node that answers gets no calls.
+    pub(crate) fn unused_because(&self) -> Option<String> {
+        self.all().iter().filter(|node| *node.answer.lock() != Answer::Silent).find_map(|node| {
+            match node.verdict() {
+                Verdict::Ours => None,
+                Verdict::Undecided(why) | Verdict::Foreign(why) => Some(format!("{}: {why}", node.name)),
+            }
+        })
+    }
+
     /// Accepts the next voter list whatever its version.
     pub(crate) fn reset_version(&self) {
         *self.since.lock() = 0;
@@ -65,8 +89,10 @@ impl Nodes {
                 new.push(Arc::new(Node::new(member.name.clone(), address)));
             }
         }
+        // A small group has removed nobody. It may be a stray, so the nodes outside it must still be heard.
+        let may_have_shrunk = voters().count() >= SHRUNK_MEMBERS_MIN;
         for node in all.iter().filter(|node| voters().all(|member| member.name != node.name)) {
-            if !node.is_removed() {
+            if may_have_shrunk && !node.is_removed() {
                 tracing::info!(node = node.name, "a node was removed from the group");
                 node.mark_removed();
             }
@@ -131,7 +157,7 @@ impl FollowedGroup {
             return true;
         }
         self.foreign.insert(polled);
-        let present = nodes.all().iter().filter(|node| !node.is_removed()).count();
+        let present = nodes.all().iter().filter(|node| !node.is_removed() && node.is_ours()).count();
         let should_switch = self.id == 0 || 2 * self.foreign.len() > present;
         if should_switch {
             *self = FollowedGroup { id, ..FollowedGroup::default() };
@@ -198,6 +224,13 @@ mod tests {
             assert!(nodes.learn(since, &reported).is_empty());
             assert_eq!(present(&nodes).len(), 4);
         }
+    }
+
+    #[test]
+    fn a_lone_node_does_not_displace_the_others() {
+        let nodes = nodes(3);
+        nodes.learn(5, &members(&[1]));
+        assert_eq!(present(&nodes).len(), 3);
     }
 
     #[test]

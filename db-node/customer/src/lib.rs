@@ -46,3 +46,9 @@ pub use limits::{
     SESSIONS_PER_USER_MAX, SWEEP_MAX, TIME_LAG_PROPOSED, TOUCH_DUE_AFTER,
 };
 pub use state::CustomerDb;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::state::PERSONAL_HISTORY;
+}

@@ -1,9 +1,12 @@
 //! The [`StateMachine`] implementation.
 
+use std::sync::Arc;
+
 use agora_machine::{
     Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
     merge_by_key,
 };
+use agora_proto::shop;
 use bytes::Bytes;
 
 use crate::state::CustomerDb;
@@ -15,6 +18,10 @@ impl StateMachine for CustomerDb {
 
     fn system(&self) -> Option<Summary> {
         Some(self.system.summary(&self.answers))
+    }
+
+    fn shop(&self) -> Option<&Arc<shop::State>> {
+        Some(self.system.shop())
     }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {

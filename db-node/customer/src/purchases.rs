@@ -103,6 +103,7 @@ impl CustomerDb {
         let session =
             self.sessions.rows.get(&token).filter(|session| session.user == UserKey::buyer(buyer_id));
         self.carts.subtract(session.map(|_| &token), buyer_id, &frozen);
+        self.erase_address_of_late_purchase(buyer_id, id);
         self.purchase(id)
     }
 

@@ -39,8 +39,12 @@ pub use {
 #[doc(hidden)]
 pub mod internal {
     pub use agora_broadcast::Bounds;
+    pub use agora_group_replica::alarms::Alarms;
+    pub use agora_group_replica::handle::StoreStep;
+    pub use agora_group_replica::lists::{List, check_lists};
     pub use agora_group_replica::membership::{Changed, MemberOptions, MembershipChange, Peers};
     pub use agora_group_replica::runtime::spawn;
+    pub use agora_group_replica::snapshot::needed_bytes;
     pub use agora_group_replica::status::{GroupStatus, Protocol};
     pub use agora_group_sequencer::internal::{BroadcastSettings, LinkFaults};
 

@@ -66,6 +66,7 @@ impl Entry {
     }
 
     pub(crate) fn validated(self) -> Result<Entry, String> {
+        check_id(&self.transaction_id)?;
         match (self.state, &self.authorization_id) {
             (State::Approved, None) | (State::Declined, Some(_)) => {
                 Err("the record's state contradicts its authorization id".into())
@@ -112,6 +113,15 @@ impl Posting {
             Some(&REFUND) => decode(REFUND, record).map(Posting::Refund),
             _ => Entry::decode(record).map(Posting::Transaction),
         }
+    }
+}
+
+/// An id becomes a key in the history store, which panics on a very long one.
+pub(crate) fn check_id(id: &str) -> Result<(), String> {
+    if id.len() <= RECORD_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(format!("an id of {} bytes is too long", id.len()))
     }
 }
 

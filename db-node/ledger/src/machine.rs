@@ -1,5 +1,7 @@
 //! The [`StateMachine`] implementation: dispatch and records.
 
+use std::sync::Arc;
+
 use agora_machine::{
     Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, System,
     Timestamp, encode,
@@ -8,6 +10,7 @@ use agora_proto::common::{Code, Refusal};
 use agora_proto::internal::CallMessage;
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Empty, Query, Response, command, query};
+use agora_proto::shop;
 use bytes::Bytes;
 use prost::Message;
 
@@ -20,6 +23,10 @@ impl StateMachine for Ledger {
 
     fn system(&self) -> Option<Summary> {
         Some(self.system.summary_without_answers())
+    }
+
+    fn shop(&self) -> Option<&Arc<shop::State>> {
+        Some(self.system.shop())
     }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {

@@ -8,7 +8,7 @@ use agora_proto::ledger::{Charge, Imported, Refund};
 use agora_proto::system::Report;
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{Entry, Posting, RefundEntry, State};
+use crate::entry::{Entry, Posting, RefundEntry, State, check_id};
 use crate::refunds::{self, REFUNDS, Refunds};
 use crate::totals::Totals;
 
@@ -143,6 +143,7 @@ impl Ledger {
     /// Loads a refund after its transaction, without counting it.
     pub(crate) fn load_refund(&mut self, entry: RefundEntry) -> Result<(), String> {
         let RefundEntry { refund_id, transaction_id, amount_cents, refunded } = entry;
+        check_id(&refund_id).and(check_id(&transaction_id))?;
         if self.refunds.decisions.get(&refund_id).is_some() {
             return Err(format!("refund {refund_id:?} is decided twice"));
         }

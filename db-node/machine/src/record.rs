@@ -32,13 +32,16 @@ pub struct CorruptRecord {
 
 const VERSION: u8 = 1;
 
+/// The longest encoded key of history, whose store panics at 64 KiB, even in a lookup.
+pub(crate) const KEY_BYTES_MAX: usize = 32 << 10;
+
 /// Initial buffer sizes, which spare most keys and values a reallocation.
 const KEY_BYTES: usize = 64;
 const VALUE_BYTES: usize = 512;
 
-/// Fixed-width and big-endian, so that encoded keys sort as the keys do.
+/// Fixed-width and big-endian, so that encoded keys sort as the keys do. The limit applies only to decoding.
 fn format() -> impl bincode::config::Config {
-    bincode::config::standard().with_big_endian().with_fixed_int_encoding()
+    bincode::config::standard().with_big_endian().with_fixed_int_encoding().with_limit::<{ 16 << 20 }>()
 }
 
 /// Encodes a key after its table's id, preserving the order of integers and their tuples.

@@ -1,5 +1,8 @@
 //! The one trait between replication and the marketplace.
 
+use std::sync::Arc;
+
+use agora_proto::shop;
 use bytes::Bytes;
 
 use crate::changes::Changes;
@@ -27,6 +30,12 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
 
     /// The machine's system tables, if it has any.
     fn system(&self) -> Option<Summary> {
+        None
+    }
+
+    /// What those tables say about the group's shop.
+    #[doc(hidden)]
+    fn shop(&self) -> Option<&Arc<shop::State>> {
         None
     }
 

@@ -7,6 +7,8 @@ mod compat;
 mod config;
 mod free_ports;
 mod lifeline;
+mod log_queue;
+mod logging;
 mod open_files;
 mod program;
 mod runtime;
@@ -22,8 +24,9 @@ pub use config::{
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, is_launched, watch_lifeline};
+pub use logging::init_logging;
 pub use open_files::{connections_possible, raise_open_files};
-pub use program::{allocator_setting, init_logging, run_program};
+pub use program::{allocator_setting, run_program};
 pub use runtime::{Turn, colocated_runtime, crowd_runtime, let_others_go_first, runtime};
 pub use server::{RESTORE_STAGING, Server, refuse_unfinished_restore};
 pub use shutdown::{Shutdown, shutdown_signal};
@@ -32,5 +35,7 @@ pub use shutdown::{Shutdown, shutdown_signal};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::config::{ClusterConfig, Endpoint, Financial, History, MemberIds, Membership};
+    pub use crate::log_queue::flush_log;
+    pub use crate::logging::queued_stderr;
     pub use crate::server::bind_server;
 }

@@ -1,4 +1,4 @@
-//! The shared `main` of the cluster's processes, their logging and their allocator.
+//! The shared `main` of the cluster's processes, and their allocator.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -8,9 +8,11 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use nix::sys::stat::{Mode, umask};
 use tracing::Level;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
 
 use crate::config::Role;
+use crate::log_queue::flush_log;
+use crate::logging::{log_to, queued_stderr};
 
 /// Parses the arguments, which start with the program's name, sets up logging and calls `run`.
 ///
@@ -29,39 +31,20 @@ pub fn run_program<A: Parser>(
     };
     // The files hold customer data, which other users of the machine must not read.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
-    init_logging();
-    match run(&args) {
+    log_to(queued_stderr());
+    let code = match run(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if tracing::enabled!(Level::ERROR) {
                 tracing::error!("{error:#}");
             } else {
-                let _ = writeln!(std::io::stderr(), "error: {error:#}");
+                let _ = queued_stderr().make_writer().write_all(format!("error: {error:#}\n").as_bytes());
             }
             ExitCode::FAILURE
         }
-    }
-}
-
-/// Starts logging to standard error, which a launcher turns into one file per process. Later calls do nothing.
-///
-/// `AGORA_LOG` is the filter, as in `info,agora_group=debug`
-/// (default: `info`, but `warn` for libraries). `AGORA_LOG_FORMAT=json` selects JSON lines.
-pub fn init_logging() {
-    let default = "info,openraft=off,sled=warn,fjall=warn,lsm_tree=warn,sfa=warn,h2=warn,hyper=warn,tonic=warn,tower=warn";
-    let filter = std::env::var("AGORA_LOG")
-        .ok()
-        .and_then(|text| EnvFilter::try_new(text).ok())
-        .unwrap_or_else(|| EnvFilter::new(default));
-    // Reporting a write error would panic if standard error is closed.
-    let lines = tracing_subscriber::fmt().log_internal_errors(false);
-    let lines = lines.with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
-    let started = match std::env::var("AGORA_LOG_FORMAT").as_deref() {
-        Ok("json") => lines.json().try_init(),
-        _ => lines.try_init(),
     };
-    // Fails only if logging is already set up, as in tests.
-    drop(started);
+    flush_log();
+    code
 }
 
 /// The allocator of all programs but `buyer` and `seller`. Message handling allocates constantly, and the system

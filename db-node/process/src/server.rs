@@ -38,6 +38,7 @@ pub async fn bind_server(config: &ClusterConfig, role: Role, name: &str) -> anyh
         .with_context(|| format!("can't use {}", config.data.display()))?;
     let database = role.to_string();
     agora_telemetry::install(role.is_group().then_some(("database", database.as_str())).as_slice())?;
+    crate::log_queue::count_dropped(0);
     let exporter = Exporter::from_env(format!("agora-{role}"), name.to_owned()).unwrap_or_else(|error| {
         tracing::warn!("traces are not exported: {error:#}");
         None

@@ -74,6 +74,7 @@ impl Shutdown {
 
 fn exit_now(signal: &str) -> ! {
     tracing::warn!(signal, "repeated signal: exiting immediately");
+    crate::log_queue::flush_log();
     std::process::exit(INTERRUPTED)
 }
 

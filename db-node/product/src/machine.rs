@@ -2,12 +2,15 @@
 //!
 //! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
+use std::sync::Arc;
+
 use agora_machine::{
     Call, Changes, CorruptRecord, History, HistoryRows, Lookup, Malformed, Record, StateMachine, Summary,
     System, Timestamp, merge_by_key,
 };
 use agora_proto::common::{Code, Refusal};
 use agora_proto::message;
+use agora_proto::shop;
 use agora_proto::v1::product::{Done, Items, Response, query, response::Body};
 use bytes::Bytes;
 use prost::Message;
@@ -31,6 +34,10 @@ impl StateMachine for ProductDb {
 
     fn system(&self) -> Option<Summary> {
         Some(self.system.summary(&self.answers))
+    }
+
+    fn shop(&self) -> Option<&Arc<shop::State>> {
+        Some(self.system.shop())
     }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {

@@ -39,6 +39,10 @@ pub(crate) fn fakes_fsync() -> bool {
     *INJECTED_BUG == "fake-fsync"
 }
 
+pub(crate) fn ignores_shop_identity() -> bool {
+    *INJECTED_BUG == "ignore-shop-identity" || fakes_fsync() || breaks(Promise::Durability)
+}
+
 /// The candidate paths of the fault file.
 fn files() -> Vec<PathBuf> {
     let arguments: Vec<String> = std::env::args().collect();

@@ -74,6 +74,18 @@ pub fn fakes_fsync() -> bool {
     false
 }
 
+/// Whether any group passes for the shop's: `ignore-shop-identity`. A sabotaged fsync implies it. Otherwise a store
+/// that lost writes would refuse to serve, and the checkers would have nothing to find.
+#[doc(hidden)]
+#[must_use]
+#[inline]
+pub fn ignores_shop_identity() -> bool {
+    #[cfg(feature = "armed")]
+    return armed::ignores_shop_identity();
+    #[cfg(not(feature = "armed"))]
+    false
+}
+
 /// Whether this node rejects every command while it looks healthy: `refuse_writes=yes` in its file.
 #[must_use]
 #[inline]

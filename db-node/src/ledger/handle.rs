@@ -6,14 +6,17 @@ use std::time::Duration;
 
 use agora_group::{Failure, GroupHandle, RaftMember, catch_history_failure};
 use agora_ledger::{Total, Totals, call, snapshot};
-use agora_machine::CLUSTER_VERSION;
+use agora_machine::internal::ORDERS;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
+use agora_proto::shop::{Description, Wanted};
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep};
+
+use crate::shop::Guard;
 
 /// For how long a command with an unknown outcome is sent again: longer than an election.
 const RETRY_FOR: Duration = Duration::from_secs(4);
@@ -49,12 +52,41 @@ impl From<Failure> for LedgerError {
 #[derive(Clone)]
 pub struct LedgerHandle {
     group: GroupHandle,
+    guard: Guard,
+    wanted: Wanted,
     snapshots: Arc<Semaphore>,
 }
 
 impl LedgerHandle {
-    pub(super) fn new(group: GroupHandle) -> Self {
-        LedgerHandle { group, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
+    pub(super) fn new(group: GroupHandle, guard: Guard) -> Self {
+        LedgerHandle { group, guard, wanted: Wanted::Any, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
+    }
+
+    /// The same ledger for a caller that says which one it wants. A rebuild gets past the alarm only with reads.
+    #[doc(hidden)]
+    pub fn wanted(&self, wanted: Wanted) -> LedgerHandle {
+        LedgerHandle { wanted, ..self.clone() }
+    }
+
+    /// Checks that this is the ledger that the caller wants, as every call does.
+    #[doc(hidden)]
+    pub async fn admit(&self) -> Result<(), LedgerError> {
+        Ok(self.guard.admit(self.wanted).await?)
+    }
+
+    /// Its place in the shop.
+    #[doc(hidden)]
+    pub fn describe(&self) -> Description {
+        self.guard.describe()
+    }
+
+    /// Why this member takes no new payments.
+    #[doc(hidden)]
+    pub fn refuses_payments_because(&self) -> Option<String> {
+        let is_full = self.group.system().is_some_and(|it| it.cluster.is_disk_full());
+        self.not_ready_because()
+            .or_else(|| is_full.then(|| "the ledger's disks are nearly full: make room on a majority".into()))
+            .or_else(|| self.guard.refuses_because())
     }
 
     /// Records a decision, unless the transaction has one. Returns the authorization id, which is empty if the payment
@@ -104,6 +136,11 @@ impl LedgerHandle {
 
     /// Checks that this is the ledger of a shop that has this transaction on record as paid.
     pub async fn verify_witness(&self, transaction_id: String) -> Result<(), LedgerError> {
+        self.admit().await?;
+        // A ledger that has joined a shop needs no such proof.
+        if self.group.shop().borrow().1.record.is_some() {
+            return Ok(());
+        }
         self.query(call::verify_witness(transaction_id)).await.map(drop)
     }
 
@@ -146,7 +183,7 @@ impl LedgerHandle {
 
     /// A new or restored group takes calls a moment before its members' reports raise the cluster version.
     async fn wait_for_cluster_version(&self) {
-        let is_behind = || self.group.system().is_some_and(|it| it.cluster.version < CLUSTER_VERSION);
+        let is_behind = || self.group.system().is_some_and(|it| it.cluster.version < ORDERS);
         let began = Instant::now();
         while is_behind() && began.elapsed() < RETRY_FOR {
             sleep(RETRY_DELAY).await;
@@ -155,6 +192,7 @@ impl LedgerHandle {
 
     /// Retries across a change of leader, since all commands are idempotent.
     async fn execute(&self, command: Command) -> Result<Body, LedgerError> {
+        self.admit().await?;
         let (command, began) = (Bytes::from(command.encode_to_vec()), Instant::now());
         let mut unknown = None;
         loop {
@@ -170,7 +208,7 @@ impl LedgerHandle {
     }
 
     async fn query(&self, query: Query) -> Result<Body, LedgerError> {
-        parse(self.group.query(query.encode_to_vec().into()).await?)
+        parse(self.guard.query(self.wanted, query.encode_to_vec().into()).await?)
     }
 }
 

@@ -12,13 +12,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use agora_group::internal::{Peers, Replication};
-use agora_group::{Seed, catch_history_failure, temporary_history};
+use agora_group::{catch_history_failure, temporary_history};
 use agora_ledger::{Loader, Posting};
 use agora_process::internal::History;
 use tokio_util::sync::CancellationToken;
 
 use super::files::{corrupt, if_exists, lock, unusable};
 use super::{format1, format2};
+use crate::bootstrap::NewShop;
 use crate::data::open_ledger;
 
 /// Format 1 has sled's settings in this file, and format 2 its name. Both releases reject the new content, so it stays
@@ -40,7 +41,9 @@ pub(super) fn migrate(path: &Path, member: &Peers, history: History) -> anyhow::
     match marker.as_deref() {
         Some(MIGRATED) => return home.publish(),
         _ if path.join(IDENTITY).exists() => return Ok(()),
-        Some(format2::MARKER) => build(homes, member, history, |loader| format2::copy_to(path, loader))?,
+        Some(format2::MARKER) => {
+            build(homes, member, history, NewShop::UNNAMED, |loader| format2::copy_to(path, loader))?
+        }
         _ if path.join(format2::STORE).exists() => {
             return Err(corrupt(
                 path,
@@ -49,7 +52,7 @@ pub(super) fn migrate(path: &Path, member: &Peers, history: History) -> anyhow::
         }
         _ if format1::is_in(path) => {
             let source = format1::Source::lock(path)?;
-            build(homes, member, history, |loader| source.copy_to(loader))?;
+            build(homes, member, history, NewShop::UNNAMED, |loader| source.copy_to(loader))?;
         }
         _ => return home.remove(&LEFTOVERS),
     }
@@ -62,11 +65,12 @@ pub(super) fn restore(
     paths: &[PathBuf],
     members: &Peers,
     history: History,
+    shop: NewShop,
     entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
     let homes = paths.iter().map(|path| Home::lock(path)).collect::<anyhow::Result<Vec<_>>>()?;
     homes.iter().try_for_each(Home::check_empty)?;
-    build(&homes, members, history, |loader| {
+    build(&homes, members, history, shop, |loader| {
         for entry in entries {
             loader.post(entry?).map_err(anyhow::Error::msg)?;
         }
@@ -78,11 +82,12 @@ fn build(
     homes: &[Home],
     members: &Peers,
     history: History,
+    shop: NewShop,
     fill: impl FnOnce(&mut Loader) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let clean = || homes.iter().try_for_each(|home| home.remove(&[STAGING, SCRATCH]));
     clean()?;
-    stage(homes, members, history, fill).inspect_err(|_| drop(clean()))?;
+    stage(homes, members, history, shop, fill).inspect_err(|_| drop(clean()))?;
     homes.iter().try_for_each(|home| home.commit().and_then(|()| home.publish()))
 }
 
@@ -91,6 +96,7 @@ fn stage(
     homes: &[Home],
     members: &Peers,
     history: History,
+    shop: NewShop,
     fill: impl FnOnce(&mut Loader) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let Some(first) = homes.first() else { return Ok(()) };
@@ -99,7 +105,7 @@ fn stage(
     let mut loader = Loader::new(&temporary_history(&scratch, &CancellationToken::new()));
     catch_history_failure(|| fill(&mut loader))??;
     let directories = homes.iter().map(|home| open_ledger(&home.path.join(STAGING), history));
-    let (directories, seed) = (directories.collect::<anyhow::Result<Vec<_>>>()?, Seed::new(loader.finish()));
+    let (directories, seed) = (directories.collect::<anyhow::Result<Vec<_>>>()?, shop.seed(loader.finish()));
     let bootstrap = || -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         Ok(runtime.block_on(Replication::Raft.bootstrap(&seed, members, &directories))?)

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::handle::LedgerHandle;
 use super::migration;
 use crate::args::Kind;
+use crate::bootstrap::NewShop;
 use crate::connections::Connection;
 use crate::node::{Grpc, Node, PREFACE_TIMEOUT};
 use crate::probes::Probes;
@@ -53,7 +54,7 @@ pub fn start_ledger<'a>(
 impl LedgerNode {
     /// The ledger, as this member serves it.
     pub fn ledger(&self) -> LedgerHandle {
-        LedgerHandle::new(self.0.group.clone())
+        LedgerHandle::new(self.0.group.clone(), self.0.guard.clone())
     }
 
     /// Runs `http` and serves the gRPC connections, until shutdown or until the member fails. After a shutdown `http`
@@ -78,13 +79,14 @@ impl LedgerNode {
 ///
 /// # Errors
 /// An entry is unreadable or a directory holds data: all stay as they were. Or a disk failed.
-pub fn restore_ledger(
+pub(crate) fn restore_ledger(
+    shop: NewShop,
     config: &ClusterConfig,
     entries: &mut dyn Iterator<Item = io::Result<Posting>>,
 ) -> anyhow::Result<()> {
     let members = member::members(Kind::Financial, config);
     let paths: Vec<PathBuf> = members.values().map(|(name, _)| config.data_of(name)).collect();
     let created: Vec<&PathBuf> = paths.iter().filter(|path| !path.exists()).collect();
-    migration::restore(&paths, &members, config.history, entries)
+    migration::restore(&paths, &members, config.history, shop.within(config), entries)
         .inspect_err(|_| created.into_iter().for_each(|path| drop(std::fs::remove_dir(path))))
 }

@@ -9,6 +9,7 @@ use agora_process::{Turn, let_others_go_first};
 use agora_proto::admin::admin_server::{Admin, AdminServer};
 use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{BarrierRequest, Drained, HoldRequest, Position, SnapshotPart, Transfer};
+use agora_proto::shop::Wanted;
 use agora_proto::snapshot::{Record, Records};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -53,6 +54,7 @@ impl AdminService {
     /// A state that includes every command acknowledged before this call.
     async fn pin(&self) -> Result<(Position, Arc<dyn FrozenState>), Status> {
         let group = self.shared.group.clone();
+        self.shared.admit(Wanted::Any).await.map_err(|why| Status::unavailable(why.to_string()))?;
         group.query(self.barrier_query.clone()).await.map_err(|why| Status::unavailable(why.to_string()))?;
         let pinned = tokio::task::spawn_blocking(move || group.snapshot()).await.ok().flatten();
         let (applied, state) = pinned.ok_or_else(|| Status::unavailable("this node is stopping"))?;

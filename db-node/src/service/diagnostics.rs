@@ -1,6 +1,5 @@
 //! The `Diagnostics` service: why epochs or terms began, which links are down, and whether writes commit.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use super::status::{describe_members, known_names};
 use super::{Service, Shared};
-use crate::disk_space;
+use crate::upkeep::Upkeep;
 
 /// Longer than a failover, or a backup's hold.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,16 +23,15 @@ const REQUEST_BYTES_MAX: usize = 1024;
 
 pub(crate) struct DiagnosticsService {
     shared: Arc<Shared>,
-    directory: PathBuf,
+    upkeep: Upkeep,
     /// The last result and its time. Locked during a probe, so that concurrent callers share one.
     probed: Arc<Mutex<Option<(Instant, ProbeWriteReply)>>>,
 }
 
 impl Service {
     /// The `Diagnostics` service of the same node.
-    pub(crate) fn diagnostics(&self, directory: PathBuf) -> DiagnosticsServer<DiagnosticsService> {
-        let service =
-            DiagnosticsService { shared: Arc::clone(&self.shared), directory, probed: Arc::default() };
+    pub(crate) fn diagnostics(&self, upkeep: Upkeep) -> DiagnosticsServer<DiagnosticsService> {
+        let service = DiagnosticsService { shared: Arc::clone(&self.shared), upkeep, probed: Arc::default() };
         DiagnosticsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 }
@@ -55,9 +53,8 @@ impl Diagnostics for DiagnosticsService {
             first_slot: era.first_slot.unwrap_or_default(),
         });
         let unreachable = found.unreachable.into_iter().map(absence).collect();
-        let (eras, directory) = (eras.collect(), self.directory.clone());
-        let disk_warning = tokio::task::spawn_blocking(move || disk_space::warning(&directory)).await;
-        let disk_warning = disk_warning.ok().flatten().unwrap_or_default();
+        let (eras, upkeep) = (eras.collect(), self.upkeep.clone());
+        let disk_warning = tokio::task::spawn_blocking(move || upkeep.warnings()).await.unwrap_or_default();
         let refuses_new_work = group.system().is_some_and(|system| system.cluster.is_disk_full());
         Ok(Response::new(Inspection {
             eras,

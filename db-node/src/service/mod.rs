@@ -5,6 +5,7 @@
 
 mod admin;
 mod admission;
+mod alarms;
 mod diagnostics;
 mod gate;
 mod meter;
@@ -15,14 +16,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::GroupHandle;
 use agora_group::internal::{Changed, MembershipChange};
 use agora_group::raft::Roster;
+use agora_group::{Failure, GroupHandle};
 use agora_net::Caller;
 use agora_proto::database::database_server::{Database, DatabaseServer};
 use agora_proto::database::{Call, ChangeSeatReply, ChangeSeatRequest, StatusReply, StatusRequest};
+use agora_proto::shop::{self, Standing, Wanted};
+use bytes::Bytes;
+use prost::Message;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 pub use admin::HOLD_MAX;
@@ -30,6 +35,8 @@ use admission::Admission;
 use gate::Gate;
 use meter::Meter;
 use pipeline::Pipeline;
+
+use crate::shop::Guard;
 
 /// The gRPC message limit. It exceeds the call limit, so that an oversized call gets its own error instead of
 /// ending a shared stream.
@@ -72,6 +79,8 @@ pub struct Service {
 
 struct Shared {
     group: GroupHandle,
+    /// `None` for a group outside any shop.
+    guard: Option<Guard>,
     options: ServiceOptions,
     admission: Arc<Admission>,
     gate: Gate,
@@ -81,9 +90,22 @@ struct Shared {
     streams: TaskTracker,
 }
 
+impl Shared {
+    async fn admit(&self, wanted: Wanted) -> Result<(), Failure> {
+        match &self.guard {
+            Some(guard) => guard.admit(wanted).await,
+            None => Ok(()),
+        }
+    }
+}
+
 impl Service {
     /// A service over this group.
     pub fn new(group: GroupHandle, options: ServiceOptions) -> Self {
+        Service::guarded(group, None, options)
+    }
+
+    pub(crate) fn guarded(group: GroupHandle, guard: Option<Guard>, options: ServiceOptions) -> Self {
         let group = match options.roster.clone() {
             Some(roster) => group.with_resize(Arc::new(roster)),
             None => group,
@@ -96,6 +118,7 @@ impl Service {
             stop: CancellationToken::new(),
             streams: TaskTracker::new(),
             group,
+            guard,
             options,
         };
         Service { shared: Arc::new(shared) }
@@ -104,6 +127,12 @@ impl Service {
     /// The tonic service to mount.
     pub fn server(&self) -> DatabaseServer<Service> {
         DatabaseServer::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES)
+    }
+
+    /// Replicates an entry of the node's own. It waits during a hold, or it would spoil the cut.
+    pub(crate) async fn execute_control(&self, entry: Bytes) -> Result<Bytes, Failure> {
+        let _pass = self.shared.gate.pass().await;
+        self.shared.group.execute_unchecked(entry).await
     }
 
     /// Rejects new calls, and waits up to `timeout` for those in flight.
@@ -125,7 +154,23 @@ impl Database for Service {
             return Err(Status::unavailable("this node is stopping"));
         }
         let caller = request.extensions().get().copied().unwrap_or(Caller::Unauthenticated);
-        Ok(Response::new(Pipeline::new(Arc::clone(&self.shared), caller, request.into_inner())))
+        let wanted = Wanted::from_header(request.metadata().get(shop::HEADER).map(MetadataValue::as_bytes));
+        let wanted =
+            wanted.ok_or_else(|| Status::invalid_argument(format!("{} is malformed", shop::HEADER)))?;
+        let mut response =
+            Response::new(Pipeline::new(Arc::clone(&self.shared), caller, wanted, request.into_inner()));
+        if let (Some(guard), Wanted::Shop(_)) = (&self.shared.guard, wanted) {
+            // Long host names could exceed the limit on metadata.
+            let mut description = guard.describe();
+            let holders = description
+                .record
+                .iter_mut()
+                .flat_map(|it| [&mut it.customer, &mut it.product, &mut it.financial]);
+            holders.flatten().for_each(|holder| holder.addresses.clear());
+            let value = MetadataValue::from_bytes(&description.encode_to_vec());
+            response.metadata_mut().insert_bin(shop::DESCRIPTION_KEY, value);
+        }
+        Ok(response)
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
@@ -138,6 +183,10 @@ impl Database for Service {
     ) -> Result<Response<ChangeSeatReply>, Status> {
         let change =
             MembershipChange::from_request(request.into_inner()).map_err(Status::invalid_argument)?;
+        let description = self.shared.guard.as_ref().map(Guard::describe);
+        if let Some(foreign) = description.filter(|own| own.standing() == Standing::Foreign) {
+            return Ok(Response::new(Changed::NotNow(foreign.why).into_reply()));
+        }
         match self.shared.group.change_members(change).await {
             Changed::Overloaded => Err(Status::resource_exhausted("too many pending membership changes")),
             changed => Ok(Response::new(changed.into_reply())),

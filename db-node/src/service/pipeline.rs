@@ -10,18 +10,20 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use agora_group::{Answer, Failure};
+use agora_ledger::Ledger;
+use agora_machine::StateMachine;
 use agora_net::Caller;
 use agora_proto::database::{self, Call, Reply, call, failure};
 use agora_proto::internal::{CallMessage, unknown_call_response};
 use agora_proto::ledger;
 use agora_proto::limits::COMMAND_BYTES;
+use agora_proto::shop::Wanted;
 use agora_proto::v1::{customer, product};
 use agora_telemetry::Span;
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either};
+use futures::future::{BoxFuture, Either, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
-use tokio_util::sync::WaitForCancellationFutureOwned;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Status, Streaming};
 
@@ -34,18 +36,19 @@ use crate::access::authorize_command;
 /// The most calls read before polling for replies again.
 const READ_BATCH: usize = 128;
 
-/// The replies of one stream. Ends once the input has ended or the node is stopping, and every call is
-/// answered.
+/// The replies of one stream. Ends once the input has ended, the node is stopping or the description of its shop
+/// is outdated, and every call is answered.
 pub struct Pipeline {
     shared: Arc<Shared>,
     caller: Caller,
+    wanted: Wanted,
     incoming: Incoming,
     in_flight: FuturesUnordered<InFlight>,
     /// Immediate rejections, at most `READ_BATCH`.
     ready: VecDeque<Reply>,
-    stop: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// The node is stopping: new calls are rejected while those in flight finish.
-    is_draining: bool,
+    stop: BoxFuture<'static, &'static str>,
+    /// Why new calls are rejected while those in flight finish.
+    draining: Option<&'static str>,
     _tracked: TaskTrackerToken,
 }
 
@@ -56,14 +59,20 @@ enum Incoming {
 }
 
 impl Pipeline {
-    pub(super) fn new(shared: Arc<Shared>, caller: Caller, calls: Streaming<Call>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, caller: Caller, wanted: Wanted, calls: Streaming<Call>) -> Self {
+        let mut stop = shared.stop.clone().cancelled_owned().map(|()| "this node is stopping").boxed();
+        if let (Some(guard), Wanted::Shop(_)) = (&shared.guard, wanted) {
+            let changed = guard.changed().map(|()| "its place in the shop has changed").boxed();
+            stop = select(stop, changed).map(|first| first.factor_first().0).boxed();
+        }
         Pipeline {
             caller,
+            wanted,
             incoming: Incoming::Open(Box::new(calls)),
             in_flight: FuturesUnordered::new(),
             ready: VecDeque::new(),
-            stop: Box::pin(shared.stop.clone().cancelled_owned()),
-            is_draining: false,
+            stop,
+            draining: None,
             _tracked: shared.streams.token(),
             shared,
         }
@@ -72,21 +81,23 @@ impl Pipeline {
     /// Reads a batch of calls. Ready if it made progress.
     fn poll_calls(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Incoming::Open(calls) = &mut self.incoming else { return Poll::Pending };
-        if !self.is_draining && self.stop.poll_unpin(cx).is_ready() {
-            self.is_draining = true;
+        if self.draining.is_none()
+            && let Poll::Ready(why) = self.stop.poll_unpin(cx)
+        {
+            self.draining = Some(why);
             return Poll::Ready(());
         }
         for read in 0..READ_BATCH {
             let ended = match calls.poll_next_unpin(cx) {
-                Poll::Ready(Some(Ok(call))) if self.is_draining => {
-                    let stopping = Failure::Unavailable("this node is stopping".into());
+                Poll::Ready(Some(Ok(call))) if self.draining.is_some() => {
+                    let stopping = Failure::Unavailable(self.draining.unwrap_or_default().into());
                     self.ready.push_back(reply(call.id, Err(stopping)));
                     continue;
                 }
                 Poll::Ready(Some(Ok(call))) => {
                     let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
                     let id = call.id;
-                    match start_call(&self.shared, self.caller, call, free) {
+                    match start_call(&self.shared, self.caller, self.wanted, call, free) {
                         Ok(Some(call)) => self.in_flight.push(call),
                         Ok(None) => self.ready.push_back(reply(id, Ok(unknown_call_response()))),
                         Err(failure) => self.ready.push_back(reply(id, Err(failure))),
@@ -121,7 +132,7 @@ impl Stream for Pipeline {
                 this.shared.meter.record(&measurement, &outcome);
                 return Poll::Ready(Some(Ok(reply(id, outcome))));
             }
-            if this.is_draining && this.in_flight.is_empty() {
+            if this.draining.is_some() && this.in_flight.is_empty() {
                 return Poll::Ready(None);
             }
             if this.poll_calls(cx).is_ready() {
@@ -140,7 +151,7 @@ impl Stream for Pipeline {
 /// A call submitted to the group.
 struct InFlight {
     id: u64,
-    /// `Right` is a command delayed by a hold.
+    /// `Right` is a call that may have to wait.
     answer: Either<Answer, BoxFuture<'static, Result<Bytes, Failure>>>,
     measurement: Measurement,
     _pass: Option<Pass>,
@@ -159,6 +170,7 @@ impl Future for InFlight {
 fn start_call(
     shared: &Arc<Shared>,
     caller: Caller,
+    wanted: Wanted,
     call: Call,
     free: usize,
 ) -> Result<Option<InFlight>, Failure> {
@@ -194,18 +206,34 @@ fn start_call(
         shared.meter.record(&measurement, &Err(Failure::overloaded()));
         return Err(Failure::overloaded());
     };
-    let (answer, pass) = if !is_command {
+    let is_admitted =
+        shared.guard.as_ref().is_none_or(|guard| guard.check(wanted).is_ok() && !guard.is_rebuild(wanted));
+    let (answer, pass) = if !is_command && is_admitted {
         (Either::Left(shared.group.query(bytes)), None)
-    } else if let Some(pass) = shared.gate.try_pass() {
+    } else if !is_command {
+        (Either::Right(query_later(Arc::clone(shared), wanted, bytes).boxed()), None)
+    } else if is_admitted && let Some(pass) = shared.gate.try_pass() {
         (Either::Left(shared.group.execute(bytes)), Some(pass))
     } else {
-        (Either::Right(execute_after_hold(Arc::clone(shared), bytes).boxed()), None)
+        (Either::Right(execute_later(Arc::clone(shared), wanted, bytes).boxed()), None)
     };
     Ok(Some(InFlight { id: call.id, answer, measurement, _pass: pass, _permit: permit }))
 }
 
-async fn execute_after_hold(shared: Arc<Shared>, command: Bytes) -> Result<Bytes, Failure> {
+async fn query_later(shared: Arc<Shared>, wanted: Wanted, query: Bytes) -> Result<Bytes, Failure> {
+    match &shared.guard {
+        Some(guard) => guard.query(wanted, query).await,
+        None => shared.group.query(query).await,
+    }
+}
+
+async fn execute_later(shared: Arc<Shared>, wanted: Wanted, command: Bytes) -> Result<Bytes, Failure> {
+    shared.admit(wanted).await?;
     let _pass = shared.gate.pass().await;
+    if shared.guard.as_ref().is_some_and(|guard| guard.is_rebuild(wanted)) {
+        Ledger::check(&command).map_err(|malformed| Failure::Malformed(malformed.0))?;
+        return shared.group.execute_unchecked(command).await;
+    }
     shared.group.execute(command).await
 }
 

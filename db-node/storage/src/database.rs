@@ -3,16 +3,19 @@
 //! Callers must keep values to about [`PIECE_BYTES`], and sync unless [`Database::has_room`]. They must also
 //! detect missing data themselves, since sled silently skips what it cannot read.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use crate::directory::SCRATCH;
 use crate::error::StorageError;
+use crate::state::make_sure_of_room;
 use crate::sync::{sync_all, sync_data};
 use crate::sync_window::{SyncWindow, Write};
+use crate::uncached::{self, Pace};
 
 /// Writes are split into pieces of this size. sled keeps about 16 values per page, and moves a page of 128
 /// KiB to a blob file that it never syncs, so pages must stay smaller.
@@ -22,10 +25,14 @@ pub(crate) const PIECE_BYTES: usize = 4 << 10;
 pub(crate) const DATABASE_FILE: &str = "db";
 /// sled writes this file once and never syncs it.
 const SETTINGS_FILE: &str = "conf";
+/// sled's folder for large pages, and the files in which it notes where pages are.
+const BLOBS: &str = "blobs";
+const SNAPSHOT_PREFIX: &str = "snap.";
 /// The extension of sled's temporary files.
 const TEMPORARY_EXTENSION: &str = "generating";
 /// Small, since only the latest appends are needed.
 const CACHE_BYTES: u64 = 16 << 20;
+const ROWS_PER_STEP: u64 = 128;
 /// How long a dropped database of this process may take to release its file lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -167,6 +174,85 @@ impl Database {
         Ok(self.window().flushed(&self.file))
     }
 
+    /// Checks that a restart would find all rows in the files at `path`. sled can't bypass its cache, so this opens a
+    /// copy. The database must take no more writes.
+    pub(crate) fn verify(&self, path: &Path, pace: Pace<'_>) -> Result<(), StorageError> {
+        let mut attempt = |is_exclusive| {
+            let copy = self.data_dir.join(SCRATCH).join(uuid::Uuid::new_v4().to_string());
+            let compared = self.compare_with_copy(path, &copy, is_exclusive, pace);
+            // On failure the next start deletes it.
+            let _ = fs::remove_dir_all(&copy);
+            compared
+        };
+        // Even a read can make sled move pages, which may spoil a copy. So the second one keeps readers out.
+        attempt(false).or_else(|_| attempt(true))
+    }
+
+    #[allow(clippy::readonly_write_lock, reason = "the lock keeps readers out")]
+    fn compare_with_copy(
+        &self,
+        path: &Path,
+        copy: &Path,
+        is_exclusive: bool,
+        pace: Pace<'_>,
+    ) -> Result<(), StorageError> {
+        let failed = StorageError::io(&self.data_dir, "read the database");
+        let sled = self.sled.write().unwrap_or_else(PoisonError::into_inner);
+        self.run(sled.as_ref(), |sled| sled.flush())?;
+        let held = is_exclusive.then_some(sled);
+        self.copy_files(path, copy, &mut || is_exclusive || pace()).map_err(&failed)?;
+        drop(held);
+        let differs = || {
+            StorageError::corrupt(
+                &self.data_dir,
+                format!("its {} fails its integrity check", self.purpose.name),
+            )
+        };
+        let copy = Self::start(copy, &self.data_dir, self.purpose).map_err(|error| match &error {
+            StorageError::Io { source, .. }
+                if source.raw_os_error().is_some()
+                    || source.kind() == io::ErrorKind::Other
+                    || error.is_full_disk() =>
+            {
+                error
+            }
+            _ => differs(),
+        })?;
+        for name in self.with(|sled| Ok(sled.tree_names()))? {
+            let rows = |of: &Database| of.with(|sled| Ok(sled.open_tree(&name)?.iter()));
+            let (mut cached, mut stored) = (rows(self)?, rows(&copy)?);
+            for count in 1_u64.. {
+                let Some(row) = self.with(|_| cached.next().transpose())? else { break };
+                if copy.with(|_| stored.next().transpose())? != Some(row) {
+                    return Err(differs());
+                }
+                if count.is_multiple_of(ROWS_PER_STEP) {
+                    uncached::step(pace).map_err(&failed)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn copy_files(&self, path: &Path, copy: &Path, pace: Pace<'_>) -> io::Result<()> {
+        make_sure_of_room(2 * self.file_bytes()?, &self.data_dir)?;
+        // Unlike `create_dir_all`, this can't bring a deleted data directory back.
+        let _ = fs::create_dir(self.data_dir.join(SCRATCH));
+        fs::create_dir(copy)?;
+        fs::create_dir(copy.join(BLOBS))?;
+        let mut files = vec![PathBuf::from(SETTINGS_FILE), DATABASE_FILE.into()];
+        for (folder, prefix) in [("", SNAPSHOT_PREFIX), (BLOBS, "")] {
+            for entry in path.join(folder).read_dir()? {
+                let name = entry?.file_name();
+                files
+                    .extend(name.to_string_lossy().starts_with(prefix).then(|| Path::new(folder).join(name)));
+            }
+        }
+        files
+            .iter()
+            .try_for_each(|file| uncached::copy(&path.join(file), &mut File::create(copy.join(file))?, pace))
+    }
+
     pub(crate) fn file_bytes(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
@@ -183,22 +269,23 @@ impl Drop for Database {
 /// After a failed write the kernel marks the pages clean, so a restart would read data that never reached the
 /// disk. With them evicted, it sees what a power loss would have left.
 fn evict_page_cache(file: &File) {
-    #[cfg(target_os = "linux")]
-    {
-        use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-        // Best effort: the original error stops the node anyway.
-        let _ = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = file;
+    uncached::evict(file);
 }
 
-/// Reports a panic as corruption: sled panics on much unexpected file content.
+/// Reports a panic as corruption: sled panics on much unexpected file content. It also unwraps errors of the
+/// operating system, which say nothing about the data.
 fn catch_panic<T>(data_dir: &Path, purpose: &Purpose, act: impl FnOnce() -> T) -> Result<T, StorageError> {
     panic::catch_unwind(AssertUnwindSafe(act)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
-        StorageError::corrupt(data_dir, format!("its {} can't be read ({text})", purpose.name))
+        let code = text.split_once("Os { code: ").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
+        match code.map(io::Error::from_raw_os_error) {
+            // An invalid argument is an offset that came from the file.
+            Some(error) if error.kind() != io::ErrorKind::InvalidInput => {
+                StorageError::database(data_dir)(error.into())
+            }
+            _ => StorageError::corrupt(data_dir, format!("its {} can't be read ({text})", purpose.name)),
+        }
     })
 }
 
@@ -209,7 +296,7 @@ fn prepare_recovery(path: &Path) -> io::Result<()> {
     for entry in path.read_dir()? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == TEMPORARY_EXTENSION) {
-            std::fs::remove_file(file)?;
+            fs::remove_file(file)?;
         }
     }
     let file = File::open(path.join(DATABASE_FILE))?;

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::condition::Condition;
 use crate::error::StorageError;
 use crate::history::history_bytes;
 use crate::identity::{self, DiskId, Identity};
@@ -14,7 +15,7 @@ use crate::state::{FIRST_GENERATION, StateStore};
 use crate::sync::sync_directory;
 
 const LOG: &str = "log";
-const SCRATCH: &str = "scratch";
+pub(crate) const SCRATCH: &str = "scratch";
 
 /// An open data directory. It stays locked until it, its log and its state store are all dropped.
 #[derive(Clone, Debug)]
@@ -135,6 +136,34 @@ impl Directory {
         let scratch = self.path.join(SCRATCH);
         fs::create_dir_all(&scratch).map_err(StorageError::io(&self.path, "create the scratch directory"))?;
         Ok(scratch)
+    }
+
+    /// Why the directory is marked as corrupt, if it is. It does no I/O.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<String> {
+        self.state.damage()
+    }
+
+    /// Marks a directory durably if it failed to open because of corruption. Blocks.
+    #[doc(hidden)]
+    pub fn mark_unopened(path: &Path, error: &StorageError) -> Result<(), StorageError> {
+        let condition = Condition::temporary(path);
+        condition.note_damage(error);
+        condition.save_mark()
+    }
+
+    /// Makes the mark durable, if there is one. The stores set it only in memory.
+    #[doc(hidden)]
+    pub fn save_mark(&self) -> Result<(), StorageError> {
+        self.state.lock().condition.save_mark()
+    }
+
+    /// Whether the directory, or one of its stores, was deleted, moved or swapped since it was opened. Blocks.
+    #[doc(hidden)]
+    pub fn is_deleted(&self) -> bool {
+        self.log.require_files();
+        self.state.require_files();
+        self.state.is_deleted()
     }
 
     /// Bytes on disk, excluding [`Directory::scratch`].

@@ -1,6 +1,9 @@
 //! Storage errors. Each names the data directory, and the remedy if an operator must act.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
 
 use crate::identity::{Identity, OLDEST_FORMAT};
 
@@ -9,8 +12,9 @@ use crate::identity::{Identity, OLDEST_FORMAT};
 const REMEDIES: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
  away and start it again (`agora replace-node` does both): with an empty directory it joins as a new \
  member and catches up. Without such a majority, bootstrap the database from another node's data with \
- `agora recover`. Do not restore an older copy of this directory: it lacks the node's later votes and \
- acknowledged writes";
+ `agora recover`. If there is no other node, restore a backup; for the ledger, instead start it on an empty \
+ directory and run `agora recover financial`. Do not restore an older copy of this directory: it lacks \
+ the node's later votes and acknowledged writes";
 
 /// A storage error.
 #[derive(Debug, thiserror::Error)]
@@ -106,17 +110,35 @@ pub enum StorageError {
     },
 }
 
+fn is_full(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
 impl StorageError {
     /// The remedies for an unusable data directory, to append to an error message. Empty if `text` already
-    /// has them.
+    /// has them, or tells of a full disk, which leaves the data intact.
     pub fn ways_out(text: &str) -> &'static str {
-        if text.contains(REMEDIES) { "" } else { REMEDIES }
+        let full = [Errno::ENOSPC, Errno::EDQUOT].map(|code| std::io::Error::from(code).to_string());
+        if text.contains(REMEDIES) || full.iter().any(|full| text.contains(full)) { "" } else { REMEDIES }
     }
 
     /// Whether the disk was full, so a retry may succeed.
     #[must_use]
     pub fn is_full_disk(&self) -> bool {
-        matches!(self, StorageError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull)
+        matches!(self, StorageError::Io { source, .. } if is_full(source))
+    }
+
+    /// The corruption that this error shows, if any. A sector that the disk can't read counts too.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            StorageError::Damaged { what, .. } => Some(what.clone()),
+            StorageError::Io { action, source, .. } if action.starts_with("read the") => {
+                (source.raw_os_error() == Some(Errno::EIO as i32))
+                    .then(|| format!("can't {action}: {source}"))
+            }
+            _ => None,
+        }
     }
 
     pub(crate) fn io(
@@ -140,14 +162,14 @@ impl StorageError {
         move |error| match error {
             // The others are failures to decode a file.
             fjall::Error::Io(source) | fjall::Error::Storage(fjall::LsmError::Io(source))
-                if source.raw_os_error().is_some() =>
+                if source.raw_os_error().is_some()
+                    || is_full(&source)
+                    || source.kind() == ErrorKind::NotFound =>
             {
                 StorageError::io(&directory, action)(source)
             }
-            fjall::Error::Poisoned => {
-                let why =
-                    format!("a compaction found the disk full or a file unreadable, as logged{REMEDIES}");
-                StorageError::io(&directory, action)(std::io::Error::other(why))
+            error @ (fjall::Error::Poisoned | fjall::Error::Locked | fjall::Error::KeyspaceDeleted) => {
+                StorageError::io(&directory, action)(std::io::Error::other(error))
             }
             error => StorageError::corrupt(&directory, format!("can't {action}: {error}")),
         }

@@ -8,6 +8,7 @@ use crate::error::StorageError;
 use crate::identity::{DiskId, FORMAT, HISTORY_FORMAT, Identity, OLDEST_FORMAT};
 use crate::lock::LOCK;
 use crate::sync::{sync_all, sync_directory};
+use crate::uncached;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IdentityFile {
@@ -27,7 +28,7 @@ pub(crate) enum Phase {
     Complete,
 }
 
-const NAME: &str = "identity";
+pub(crate) const NAME: &str = "identity";
 const NEW_NAME: &str = "identity.new";
 
 /// Whether a directory without an identity file may contain this name: a leftover of an interrupted first
@@ -75,7 +76,7 @@ pub(crate) fn publish(directory: &Path) -> Result<(), StorageError> {
 
 /// `None` if there is no identity file.
 pub(crate) fn read(directory: &Path) -> Result<Option<IdentityFile>, StorageError> {
-    let bytes = match fs::read(directory.join(NAME)) {
+    let bytes = match uncached::read(&directory.join(NAME)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(StorageError::io(directory, "read the identity file")(error)),

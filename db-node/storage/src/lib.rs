@@ -7,6 +7,7 @@
 //!   database, with large batches in `bulk`. Compaction merges both into `state-N+1/`, and hard-links
 //!   unchanged parts.
 //! - `history-ID/`: the tables that outgrow RAM.
+//! - `damaged`, once corruption was found.
 //!
 //! The WAL is in plain files by default; sled ([`Medium`]) about doubles the sync latency. Checkpoints avoid
 //! sled, which takes almost three times the space even for sorted input, and never returns it.
@@ -23,6 +24,7 @@
 //! This crate knows nothing of replication or the marketplace. All functions block, so async callers use a
 //! dedicated thread.
 
+mod condition;
 mod database;
 mod directory;
 mod error;
@@ -35,6 +37,7 @@ mod log;
 mod state;
 mod sync;
 mod sync_window;
+mod uncached;
 
 pub use directory::Directory;
 pub use error::StorageError;
@@ -46,3 +49,9 @@ pub use state::{
     Block, Compaction, HISTORY_CACHE_BYTES, KeyValue, StagedState, StateStore, disk_space, make_sure_of_room,
 };
 pub use sync::syncs;
+
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::state::check_room;
+}

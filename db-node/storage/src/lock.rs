@@ -2,7 +2,9 @@
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use crate::condition::Condition;
 use crate::error::StorageError;
 
 pub(crate) const LOCK: &str = "lock";
@@ -11,6 +13,7 @@ pub(crate) const LOCK: &str = "lock";
 #[derive(Debug)]
 pub(crate) struct DirectoryLock {
     pub(crate) path: PathBuf,
+    pub(crate) condition: Arc<Condition>,
     _lock: File,
 }
 
@@ -19,7 +22,11 @@ impl DirectoryLock {
         let opened = File::options().create(true).truncate(false).write(true).open(path.join(LOCK));
         let lock = opened.map_err(StorageError::io(path, "open the lock file"))?;
         match lock.try_lock() {
-            Ok(()) => Ok(DirectoryLock { path: path.to_owned(), _lock: lock }),
+            Ok(()) => {
+                let condition =
+                    Condition::read(path, &lock.metadata().map_err(StorageError::io(path, "lock"))?);
+                Ok(DirectoryLock { path: path.to_owned(), condition: condition.into(), _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => Err(StorageError::InUse { directory: path.to_owned() }),
             Err(TryLockError::Error(error)) => Err(StorageError::io(path, "lock")(error)),
         }

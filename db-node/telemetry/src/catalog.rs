@@ -5,14 +5,17 @@ const COUNTERS: &[(&str, &str)] = &[
     ("agora_epoch_changes_total", "Epoch changes seen by this node"),
     ("agora_frontend_requests_total", "Requests by method, route and status"),
     ("agora_leader_changes_total", "Leader changes seen by this node"),
+    ("agora_log_lines_dropped_total", "Log lines that standard error did not take"),
     ("agora_peer_messages_total", "Protocol messages from peers, and replies to them"),
     ("agora_purchases_total", "Purchases that this frontend ran, by resulting state"),
+    ("agora_scrubs_total", "Scrubs of the data directory, by outcome"),
     ("agora_snapshots_total", "Completed snapshot transfers, by direction"),
     ("agora_term_changes_total", "Raft term changes seen by this node"),
     ("agora_tls_refusals_total", "Failed TLS handshakes, and calls denied for their role"),
 ];
 
 const GAUGES: &[(&str, &str)] = &[
+    ("agora_alarm", "1 while this node has an alarm of this kind"),
     ("agora_applied_position", "Last log index or slot applied"),
     ("agora_apply_lag_entries", "Entries committed but not yet applied here"),
     ("agora_certificate_expiry_timestamp_seconds", "Earliest expiry in a loaded PEM file"),
@@ -36,6 +39,7 @@ const GAUGES: &[(&str, &str)] = &[
     ),
     ("agora_refusing_new_work", "1 while a majority's disks are nearly full"),
     ("agora_roster_members", "Members that take turns as sequencer"),
+    ("agora_scrub_overdue_seconds", "How long a scrub has been due without completing"),
     ("agora_term", "Current Raft term"),
     ("agora_voters", "Voting members of this node's group"),
     ("process_resident_memory_bytes", "Resident memory"),

@@ -32,6 +32,14 @@ impl Probes {
         self.ledger.get_or_init(|| ledger);
     }
 
+    fn refuses_payments_because(&self) -> Option<String> {
+        match self.ledger.get() {
+            _ if self.stop.is_cancelled() => Some("stopping".into()),
+            Some(ledger) => ledger.refuses_payments_because(),
+            None => Some("loading its data".into()),
+        }
+    }
+
     pub(super) fn router(&self) -> Router {
         Router::new()
             .route("/healthz", get(erase(async || "ok\n")))
@@ -42,12 +50,7 @@ impl Probes {
 }
 
 async fn ready(State(probes): State<Probes>) -> Response {
-    let not_ready_because = match probes.ledger.get() {
-        _ if probes.stop.is_cancelled() => Some("stopping".into()),
-        Some(ledger) => ledger.not_ready_because(),
-        None => Some("loading its data".into()),
-    };
-    match not_ready_because {
+    match probes.refuses_payments_because() {
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n").into_response(),
         None => "ok\n".into_response(),
     }
@@ -59,8 +62,11 @@ async fn metrics(State(probes): State<Probes>) -> String {
         "# HELP agora_financial_syncs_total Calls of fsync and fdatasync\n\
          # TYPE agora_financial_syncs_total counter\nagora_financial_syncs_total {}\n\
          # HELP agora_financial_transactions_limit Capacity of the ledger, which only its disks limit\n\
-         # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit +Inf\n",
-        agora_storage::syncs()
+         # TYPE agora_financial_transactions_limit gauge\nagora_financial_transactions_limit +Inf\n\
+         # HELP agora_financial_accepts_payments Whether this member takes new payments\n\
+         # TYPE agora_financial_accepts_payments gauge\nagora_financial_accepts_payments {}\n",
+        agora_storage::syncs(),
+        u8::from(probes.refuses_payments_because().is_none())
     );
     if let Some(ledger) = probes.ledger.get()
         && let Ok(Ok(totals)) = timeout(COUNT_TIMEOUT, ledger.totals()).await

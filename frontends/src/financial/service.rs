@@ -1,14 +1,14 @@
 //! The HTTP routes: SOAP at `POST /`, the WSDL, the members and the ledger.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_db_node::ledger::{LedgerError, LedgerHandle};
 use agora_ledger::{Total, Totals};
 use agora_net::{Caller, CertRole};
 use agora_proto::WITNESS_HEADER;
-use agora_proto::common::Code;
+use agora_proto::common::{Code, Refusal};
+use agora_proto::shop::{self, Standing, Wanted};
 use agora_telemetry::{Span, TRACEPARENT};
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::BytesRejection;
@@ -30,7 +30,7 @@ use crate::card::Month;
 use crate::crash;
 use crate::handler::erase;
 
-/// Answers with a JSON array of [`Member`]s, or 503 if this member is not ready.
+/// Answers with a JSON array of [`Member`]s, 409 if this ledger is not the shop's, or 503 if it is not ready.
 pub(crate) const MEMBERS_PATH: &str = "/members";
 
 /// Includes the time to receive the body.
@@ -59,13 +59,10 @@ struct AllTotals {
 struct Service {
     ledger: LedgerHandle,
     decisions: Decisions,
-    /// A ledger forgets nothing, so one verified witness settles whose it is.
-    is_verified: AtomicBool,
-    has_logged_refusal: AtomicBool,
 }
 
 pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router) -> Router {
-    let service = Service { ledger, decisions, is_verified: false.into(), has_logged_refusal: false.into() };
+    let service = Service { ledger, decisions };
     Router::new()
         .route("/", get(erase(describe)).post(erase(call)))
         .route(MEMBERS_PATH, get(erase(members)))
@@ -141,11 +138,11 @@ async fn call(
 
 impl Service {
     async fn serve(&self, operation: Operation, headers: &HeaderMap) -> Result<Response, LedgerError> {
-        self.verify_witness(headers).await?;
+        let ledger = self.ledger_for(headers).await?;
         match operation {
-            Operation::Authorize(payment) => self.authorize(&payment).await,
+            Operation::Authorize(payment) => self.authorize(&ledger, &payment).await,
             Operation::Void { transaction_id } => {
-                let voided = self.ledger.void(transaction_id.clone()).await;
+                let voided = ledger.void(transaction_id.clone()).await;
                 crash::point("made-void", &transaction_id).await;
                 let voided = voided?;
                 tracing::debug!(transaction_id, voided, "void");
@@ -153,7 +150,7 @@ impl Service {
             }
             Operation::Refund { transaction_id, refund_id, amount_cents } => {
                 crash::point("refund-asked", &transaction_id).await;
-                let refunded = self.ledger.refund(transaction_id.clone(), refund_id, amount_cents).await;
+                let refunded = ledger.refund(transaction_id.clone(), refund_id, amount_cents).await;
                 crash::point("refund-decided", &transaction_id).await;
                 let refunded = refunded?;
                 tracing::debug!(transaction_id, amount_cents, refunded, "refund");
@@ -162,10 +159,14 @@ impl Service {
         }
     }
 
-    async fn authorize(&self, payment: &AuthorizePayment) -> Result<Response, LedgerError> {
+    async fn authorize(
+        &self,
+        ledger: &LedgerHandle,
+        payment: &AuthorizePayment,
+    ) -> Result<Response, LedgerError> {
         let AuthorizePayment { transaction_id, amount_cents, .. } = payment;
         crash::point("asked", transaction_id).await;
-        let decided = self.ledger.authorize(self.decisions.decide(payment), payment.card_fingerprint()).await;
+        let decided = ledger.authorize(self.decisions.decide(payment), payment.card_fingerprint()).await;
         crash::point("decided", transaction_id).await;
         let id = decided?;
         tracing::debug!(transaction_id, amount_cents, approved = !id.is_empty(), "authorization");
@@ -173,21 +174,29 @@ impl Service {
         Ok(reply("AuthorizePaymentResponse", &[("approved", approved), ("authorization_id", &id)]))
     }
 
-    /// Refuses a shop whose earlier payments the ledger lacks, as after the loss of its disks.
-    async fn verify_witness(&self, headers: &HeaderMap) -> Result<(), LedgerError> {
-        let witness = headers.get(WITNESS_HEADER).and_then(|witness| witness.to_str().ok());
-        let Some(witness) = witness.filter(|_| !self.is_verified.load(Ordering::Relaxed)) else {
-            return Ok(());
+    /// The ledger, whose calls fail unless it is the one that the request asks for.
+    async fn ledger_for(&self, headers: &HeaderMap) -> Result<LedgerHandle, LedgerError> {
+        let Some(wanted) = Wanted::from_header(headers.get(shop::HEADER).map(|value| value.as_bytes()))
+        else {
+            let detail = "the header Agora-Shop is malformed: leave it out";
+            return Err(LedgerError::Refused(Refusal::new(Code::MalformedRequest, detail)));
         };
-        let verified = self.ledger.verify_witness(witness.to_owned()).await;
-        match &verified {
-            Ok(()) => self.is_verified.store(true, Ordering::Relaxed),
-            Err(LedgerError::Refused(refusal)) if !self.has_logged_refusal.swap(true, Ordering::Relaxed) => {
-                tracing::error!(witness, "{}", refusal.detail);
-            }
-            Err(_) => {}
+        let ledger = self.ledger.wanted(wanted);
+        // A caller may instead name a payment that its shop has on record.
+        if let Some(witness) = headers.get(WITNESS_HEADER).and_then(|witness| witness.to_str().ok()) {
+            ledger.verify_witness(witness.to_owned()).await?;
         }
-        verified
+        Ok(ledger)
+    }
+
+    /// The failure of a route other than SOAP's. A 409 says that a retry is of no use.
+    fn refuse(&self, error: LedgerError) -> Response {
+        let text = format!("{error}\n");
+        if matches!(error, LedgerError::Refused(_)) || self.ledger.describe().standing() == Standing::Foreign
+        {
+            return (StatusCode::CONFLICT, text).into_response();
+        }
+        (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], text).into_response()
     }
 }
 
@@ -203,7 +212,9 @@ fn fault(fault: &Fault) -> Response {
 
 fn failed(error: &LedgerError) -> Response {
     match error {
-        LedgerError::Refused(refusal) if refusal.code() == Code::IdempotencyKeyReused => {
+        LedgerError::Refused(refusal)
+            if matches!(refusal.code(), Code::IdempotencyKeyReused | Code::MalformedRequest) =>
+        {
             fault(&Fault::client(error.to_string()))
         }
         // Unlike a plain fault, 503 tells the client that nothing happened and that a retry may succeed.
@@ -220,37 +231,29 @@ fn failed(error: &LedgerError) -> Response {
     }
 }
 
-/// The failure of a route other than SOAP's.
-fn unavailable(error: LedgerError) -> Response {
-    match error {
-        LedgerError::Refused(_) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),
-        _ => (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], format!("{error}\n"))
-            .into_response(),
-    }
-}
-
-async fn members(State(service): State<Arc<Service>>, headers: HeaderMap) -> Response {
+async fn members(State(service): State<Arc<Service>>, headers: HeaderMap) -> Result<Response, Response> {
+    let refuse = |error| service.refuse(error);
     if let Some(why) = service.ledger.not_ready_because() {
-        return unavailable(LedgerError::NotDone(why));
+        return Err(refuse(LedgerError::NotDone(why)));
     }
-    if let Err(error) = service.verify_witness(&headers).await {
-        return unavailable(error);
-    }
+    service.ledger_for(&headers).await.map_err(refuse)?.admit().await.map_err(refuse)?;
     let members = service.ledger.members().into_iter();
-    Json(members.map(|it| Member { id: it.seat, name: it.name, address: it.address }).collect::<Vec<_>>())
-        .into_response()
+    let members = members.map(|it| Member { id: it.seat, name: it.name, address: it.address });
+    Ok(Json(members.collect::<Vec<_>>()).into_response())
 }
 
 async fn totals(State(service): State<Arc<Service>>, headers: HeaderMap) -> Result<Response, Response> {
-    service.verify_witness(&headers).await.map_err(unavailable)?;
+    let refuse = |error| service.refuse(error);
+    let ledger = service.ledger_for(&headers).await.map_err(refuse)?;
     // Refunds first, so that they never exceed the charges.
-    let refunded = service.ledger.refund_total().await.map_err(unavailable)?;
-    let payments = service.ledger.totals().await.map_err(unavailable)?;
+    let refunded = ledger.refund_total().await.map_err(refuse)?;
+    let payments = ledger.totals().await.map_err(refuse)?;
     Ok(Json(AllTotals { payments, refunded }).into_response())
 }
 
-async fn snapshot(State(service): State<Arc<Service>>) -> Result<Response, Response> {
-    let mut chunks = service.ledger.snapshot().await.map_err(unavailable)?;
+async fn snapshot(State(service): State<Arc<Service>>, headers: HeaderMap) -> Result<Response, Response> {
+    let refuse = |error| service.refuse(error);
+    let mut chunks = service.ledger_for(&headers).await.map_err(refuse)?.snapshot().await.map_err(refuse)?;
     let body = Body::from_stream(futures::stream::poll_fn(move |context| chunks.poll_recv(context)));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }

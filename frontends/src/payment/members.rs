@@ -1,6 +1,7 @@
 //! Failover between the members of the financial service, by hedged requests: all its calls are idempotent.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use agora_process::DATABASE_NODES_MAX;
@@ -26,11 +27,18 @@ pub(super) struct Members {
     /// In the order of trying: the last to answer comes first.
     urls: Mutex<Vec<String>>,
     latency: Mutex<Duration>,
+    /// Most members last said that their ledger is not the shop's.
+    pub(super) is_foreign: AtomicBool,
 }
 
 impl Members {
     pub(super) fn new(listed: BTreeMap<usize, String>) -> Self {
-        Members { urls: Mutex::new(listed.values().cloned().collect()), listed, latency: Mutex::default() }
+        Members {
+            urls: Mutex::new(listed.values().cloned().collect()),
+            listed,
+            latency: Mutex::default(),
+            is_foreign: false.into(),
+        }
     }
 
     /// Adopts the group's member list. A member in the cluster file keeps its address, which may be a route of this

@@ -10,12 +10,14 @@ mod members;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
-use agora_proto::{Cents, WITNESS_HEADER, key_hash};
+use agora_proto::shop::{self, Wanted};
+use agora_proto::{Cents, key_hash};
 use agora_telemetry::{Span, TRACEPARENT};
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
@@ -120,7 +122,7 @@ pub struct PaymentClient {
     /// With the dialer's generation at which it was built.
     pool: Arc<Mutex<Option<(u64, reqwest::Client)>>>,
     members: Arc<Members>,
-    witness: Option<String>,
+    wanted: Wanted,
 }
 
 impl PaymentClient {
@@ -166,32 +168,56 @@ impl PaymentClient {
         dialer: &Dialer,
     ) -> Result<Self, PaymentError> {
         let members = Arc::new(Members::new(urls));
-        let client =
-            PaymentClient { dialer: dialer.clone(), timeouts, pool: Arc::default(), members, witness: None };
+        let client = PaymentClient {
+            dialer: dialer.clone(),
+            timeouts,
+            pool: Arc::default(),
+            members,
+            wanted: Wanted::Any,
+        };
         client.http().map(|_| client)
     }
 
-    /// A client whose calls fail unless the ledger has `witness`, an earlier payment of the shop.
-    pub(crate) fn with_witness(&self, witness: Option<String>) -> Self {
-        PaymentClient { witness, ..self.clone() }
+    /// A client whose calls fail at any other ledger.
+    pub(crate) fn wanting(&self, wanted: Wanted) -> Self {
+        PaymentClient { wanted, ..self.clone() }
+    }
+
+    /// Whether no member served the last [`PaymentClient::learn_members`], and most said that they are not the shop's.
+    pub(crate) fn was_foreign(&self) -> bool {
+        self.members.is_foreign.load(Ordering::Relaxed)
     }
 
     /// Adopts the service's current members.
     pub(crate) async fn learn_members(&self) -> Result<(), PaymentError> {
+        let (asked, foreign) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let ask = async |url: String| {
+            asked.fetch_add(1, Ordering::Relaxed);
             let request =
                 self.request(Method::GET, format!("{}{MEMBERS_PATH}", url.trim_end_matches('/')))?;
             let response = request.send().await.map_err(|error| not_sent_or_unknown(&error))?;
+            foreign.fetch_add(usize::from(response.status() == StatusCode::CONFLICT), Ordering::Relaxed);
             let body = read_bounded(response).await?;
             serde_json::from_slice(&body)
                 .map_err(|_| PaymentError::NotDone(String::from_utf8_lossy(&body).into()))
         };
-        self.members.race(&ask).await.map(|members| self.members.learn(members))
+        let learned = self.members.race(&ask).await.map(|members| self.members.learn(members));
+        let is_foreign = learned.is_err() && 2 * foreign.into_inner() > asked.into_inner();
+        if !self.members.is_foreign.swap(is_foreign, Ordering::Relaxed) && is_foreign {
+            tracing::warn!(
+                "the ledger is not the shop's, so no purchase begins: `agora health` names the remedy"
+            );
+        }
+        learned
     }
 
     fn request(&self, method: Method, url: String) -> Result<RequestBuilder, PaymentError> {
         let request = self.http()?.request(method, url);
-        Ok(self.witness.iter().fold(request, |request, witness| request.header(WITNESS_HEADER, witness)))
+        Ok(self
+            .wanted
+            .to_header()
+            .into_iter()
+            .fold(request, |request, value| request.header(shop::HEADER, value)))
     }
 
     /// Drops the pooled connections after a TLS reload, so that no card goes to a revoked server.

@@ -46,6 +46,15 @@ use steps::uuid;
 /// Attempts per idempotency key. Only transient failures lead to another attempt.
 const ATTEMPTS_MAX: u8 = 16;
 
+/// Why no purchase can succeed, if a store that it needs is known not to be the shop's. Beginning one would only freeze
+/// the cart, and use up the attempts of its key.
+pub async fn foreign_store(context: &Context) -> Option<Problem> {
+    if context.payments.is_foreign().await {
+        return Some(Problem::unavailable("the financial service is unavailable; nothing happened"));
+    }
+    context.databases.require_product().err()
+}
+
 /// Starts or resumes the purchase, or replays its outcome.
 ///
 /// # Errors
@@ -72,7 +81,7 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
     let command = BeginPurchase {
         token_hash: order.caller.token.hash(),
         purchase_id: Bytes::copy_from_slice(id.as_bytes()),
-        only_go_on: order.expired.is_some(),
+        only_go_on: order.obstacle.is_some(),
     };
     let key = order.key.bytes();
     let mut begun = send(context, order, keyed(order, attempt, order.card.mark(key)), command.clone()).await;
@@ -87,9 +96,9 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
             Err(failure) => return Err(failure.into()),
         }
     }
-    match (begun, &order.expired) {
-        (Err(Failure::Refused(refusal)), Some(expired)) if refusal.code() == Code::InvalidField => {
-            Err(expired.clone())
+    match (begun, &order.obstacle) {
+        (Err(Failure::Refused(refusal)), Some(obstacle)) if refusal.code() == Code::InvalidField => {
+            Err(obstacle.clone())
         }
         (begun, _) => Ok(begun?),
     }

@@ -10,7 +10,6 @@
 //! The return goes to the product database even if no units do. A backup's cut only validates that database, and
 //! could otherwise hold a repayment for a line that it shows as paid.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use agora_proto::v1::customer::{self, AdvanceRefund, PurchaseLine, Refund, RefundStep};
@@ -19,6 +18,7 @@ use agora_proto::{Cents, message};
 use bytes::Bytes;
 
 use crate::app::App;
+use crate::bank::Bank;
 use crate::crash;
 use crate::databases::{Databases, Failure};
 use crate::payment::PaymentError;
@@ -27,7 +27,7 @@ use crate::purchase::steps::{Backoff, SettleError, id_text, uuid};
 /// The steps of one refund.
 #[derive(Clone)]
 pub struct RefundSteps {
-    app: Arc<App>,
+    bank: Bank,
     /// Waits out overload, because the refund is already promised.
     databases: Databases,
     purchase_id: Bytes,
@@ -36,10 +36,10 @@ pub struct RefundSteps {
 }
 
 impl RefundSteps {
-    pub fn new(app: &Arc<App>, refund: Refund) -> Self {
+    pub fn new(app: &App, refund: Refund) -> Self {
         let Refund { purchase_id, line, restock, .. } = refund;
         let (databases, line) = (app.databases.patient(), line.unwrap_or_default());
-        RefundSteps { app: Arc::clone(app), databases, purchase_id, line, restock }
+        RefundSteps { bank: app.payments.current(), databases, purchase_id, line, restock }
     }
 
     /// The refund's id in the ledger.
@@ -74,7 +74,7 @@ impl RefundSteps {
         let amount = Cents(self.line.price_cents.saturating_mul(self.line.quantity.into()));
         let mut backoff = Backoff::until(deadline);
         loop {
-            match self.app.payments.refund(&transaction_id, &refund_id, amount, deadline).await {
+            match self.bank.refund(&transaction_id, &refund_id, amount, deadline).await {
                 Ok(true) => break,
                 Ok(false) => {
                     let why = "it lacks the charge: run `agora audit`, and `agora recover financial`";

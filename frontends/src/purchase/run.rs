@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
+use agora_proto::shop::Store;
 use agora_proto::v1::customer::{self, Address};
 use agora_proto::v1::product::{Reservation, ReservationState};
 use futures::FutureExt;
@@ -27,8 +28,8 @@ pub struct Order {
     /// Determines the purchase id.
     pub key: IdempotencyKey,
     pub card: Card,
-    /// Set if the card has expired. Such a card can resume a purchase, but not begin one.
-    pub expired: Option<Problem>,
+    /// Why a purchase can only be resumed and not begun, such as an expired card.
+    pub obstacle: Option<Problem>,
     /// If set, the total must match exactly.
     pub expected_total: Option<Cents>,
     pub ship_to: Option<Address>,
@@ -58,6 +59,14 @@ pub async fn run(
         Decision::Compensate(reason, charge) => steps.compensate(reason, charge, deadline).await,
     };
     super::counters::count(ended.as_ref().ok());
+    // The customer database was recovered without this purchase, so no finisher will ever void it.
+    if matches!(&ended, Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseNotFound)
+        && steps.void(deadline).boxed().await.is_ok()
+    {
+        return Err(Problem::unavailable(
+            "the purchase was lost; nothing was bought, and nothing stays charged",
+        ));
+    }
     let ended = ended.map_err(|failure| {
         tracing::error!(purchase = steps.id_text(), %failure, "a purchase was left unfinished");
         Problem::outcome_unknown()
@@ -72,6 +81,10 @@ pub async fn run(
 
 async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &customer::Purchase) -> Decision {
     let cutoff = context.deadline.checked_sub(COMPENSATION_MARGIN).unwrap_or(context.deadline);
+    // A recovered product database may have lost a reservation for which an earlier run paid.
+    let unless_lost = |charge| {
+        if context.view.at_least(Store::Product).generation == 0 { charge } else { Charge::Possible }
+    };
     let reservation = match steps.reserve(purchase, cutoff).await {
         Ok(reservation) => reservation,
         // An earlier run or a finisher released the reservation, but did not record the abort.
@@ -84,7 +97,7 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
         }
         // No reservation exists, so no payment was requested. A concurrent run may still reserve, though.
         Err(Failure::Refused(refusal)) => {
-            return Decision::Compensate(without_field(refusal), Charge::IfReserved);
+            return Decision::Compensate(without_field(refusal), unless_lost(Charge::IfReserved));
         }
         Err(failure) => return Decision::Compensate(database_unavailable(&failure), Charge::Possible),
     };
@@ -96,7 +109,7 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
     let total = Cents(reservation.total_cents);
     if let Some(expected) = order.expected_total.filter(|expected| *expected != total) {
         // Every run of this purchase sees the same mismatch, so none requests the payment.
-        return Decision::Compensate(price_changed(expected, total), Charge::Impossible);
+        return Decision::Compensate(price_changed(expected, total), unless_lost(Charge::Impossible));
     }
     let authorized = steps.authorize(&order.card, total, cutoff).await;
     let authorization_id = match authorized {

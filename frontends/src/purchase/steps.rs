@@ -1,6 +1,5 @@
 //! The saga's steps. Each is idempotent by purchase id, so any frontend may run it.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
@@ -16,6 +15,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::bank::Bank;
 use crate::crash;
 use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
@@ -51,15 +51,15 @@ pub enum SettleError {
 /// The steps of one purchase.
 #[derive(Clone)]
 pub struct Steps {
-    app: Arc<App>,
+    bank: Bank,
     /// Waits out overload, because compensating would cost the database more than continuing.
     databases: Databases,
     id: Bytes,
 }
 
 impl Steps {
-    pub fn new(app: &Arc<App>, id: &Bytes) -> Self {
-        Steps { app: Arc::clone(app), databases: app.databases.patient(), id: id.clone() }
+    pub fn new(app: &App, id: &Bytes) -> Self {
+        Steps { bank: app.payments.current(), databases: app.databases.patient(), id: id.clone() }
     }
 
     /// The purchase id, which is also the payment's transaction id.
@@ -92,7 +92,7 @@ impl Steps {
         let payment = Payment { transaction_id: &transaction_id, card, amount };
         let mut backoff = Backoff::until(deadline);
         let authorized = loop {
-            match self.app.payments.authorize(&payment, deadline).await {
+            match self.bank.authorize(&payment, deadline).await {
                 Ok(answer) if answer.approved => break Authorized::Approved(answer.authorization_id),
                 Ok(_) => break Authorized::Declined,
                 Err(PaymentError::Refused(why)) => {
@@ -166,19 +166,24 @@ impl Steps {
         }
     }
 
-    async fn try_to_settle(&self, deadline: Instant) -> Result<customer::Purchase, SettleError> {
+    /// Voids the payment, without recording that.
+    pub async fn void(&self, deadline: Instant) -> Result<(), PaymentError> {
         let transaction_id = self.id_text();
         let mut backoff = Backoff::until(deadline);
         loop {
-            let error = match self.app.payments.void(&transaction_id, deadline).await {
-                Ok(true) => break,
+            let error = match self.bank.void(&transaction_id).await {
+                Ok(true) => return Ok(()),
                 Ok(false) => PaymentError::Unknown("it says that the payment is not void".into()),
                 Err(error) => error,
             };
             if !backoff.wait(&error).await {
-                return Err(error.into());
+                return Err(error);
             }
         }
+    }
+
+    async fn try_to_settle(&self, deadline: Instant) -> Result<customer::Purchase, SettleError> {
+        self.void(deadline).await?;
         crash::point("voided", uuid(&self.id)).await;
         let command =
             customer::command::Body::SettlePurchase(SettlePurchase { purchase_id: self.id.clone() });
@@ -280,7 +285,6 @@ mod tests {
         let address = financial.local_addr().unwrap();
         let config = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
         let app = App::new(Role::Buyer, &config, None).unwrap();
-        app.payments.set_witness("paid");
         let steps = Steps::new(&app, &Bytes::from_static(&[7; 16]));
         let card = Card {
             name: "Ada".into(),

@@ -162,6 +162,7 @@ pub async fn remove(
         Ok((key, item, quantity))
     };
     let (caller, (key, item, quantity)) = context.caller(token, request).await?;
+    context.databases.require_product()?;
     let units = quantity.map_or_else(|| "all".to_owned(), |quantity| quantity.to_string());
     let text = item.to_string();
     let request: [&[u8]; 3] = [b"remove from cart", text.as_bytes(), units.as_bytes()];

@@ -188,6 +188,9 @@ async fn change(context: Context, token: Token, request: Request) -> Result<Json
         Ok((key, command))
     };
     let (caller, (key, mut command)) = context.renew_deadline().caller(token, request).await?;
+    if !matches!(to, LineStatus::Shipped) {
+        context.databases.require_product()?;
+    }
     // Before the token is added, since a retry may come from another session.
     let keyed =
         key.idempotency(&caller.user.scope, &[b"change line", &prost::Message::encode_to_vec(&command)]);

@@ -177,7 +177,8 @@ pub async fn make(
     let Some(permit) = context.purchase_limit.try_acquire(context.address) else {
         return Err(Problem::unavailable("too many purchases in flight; nothing happened"));
     };
-    let order = Order { caller, key, card, expired, expected_total, ship_to };
+    let obstacle = expired.or(purchase::foreign_store(&context).await);
+    let order = Order { caller, key, card, obstacle, expected_total, ship_to };
     // Spawned, so that a disconnect neither cancels the saga nor releases its permit early.
     let purchase = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
         let made = purchase::make(context, order).await;

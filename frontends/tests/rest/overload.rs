@@ -9,9 +9,14 @@ use agora_proto::database::database_server::{self, DatabaseServer};
 use agora_proto::database::{
     Call, ChangeSeatReply, ChangeSeatRequest, Failure, Reply, StatusReply, StatusRequest, failure, reply,
 };
+use agora_proto::shop::shop_client::ShopClient;
+use agora_proto::shop::{DESCRIPTION_KEY, DescribeRequest};
+use prost::Message;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
+use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::api::{User, card, category, lamp, unique};
@@ -24,6 +29,8 @@ const RESEND_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Default)]
 struct FullNode {
     asked: Arc<AtomicUsize>,
+    /// That of the real node, since a frontend calls only the shop's group.
+    description: Vec<u8>,
 }
 
 #[tonic::async_trait]
@@ -48,7 +55,9 @@ impl database_server::Database for FullNode {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        let mut response = Response::new(ReceiverStream::new(outgoing));
+        response.metadata_mut().insert_bin(DESCRIPTION_KEY, MetadataValue::from_bytes(&self.description));
+        Ok(response)
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
@@ -62,8 +71,8 @@ impl database_server::Database for FullNode {
 
 impl FullNode {
     /// Takes the place of a node that was killed.
-    fn in_place_of(address: SocketAddr) -> Self {
-        let node = FullNode::default();
+    fn in_place_of(address: SocketAddr, description: Vec<u8>) -> Self {
+        let node = FullNode { description, ..FullNode::default() };
         let service = DatabaseServer::new(node.clone());
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve(address));
         node
@@ -80,8 +89,11 @@ async fn overload_fails_fast_except_in_a_started_purchase() {
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let item = seller.sell(lamp(category())).await;
     buyer.add_to_cart(&item, 1).await;
+    let address = cluster.file.product[0].address;
+    let mut real = ShopClient::new(Endpoint::new(format!("http://{address}")).unwrap().connect_lazy());
+    let description = real.describe(DescribeRequest::default()).await.unwrap().get_ref().encode_to_vec();
     cluster.kill("product-1");
-    let full = FullNode::in_place_of(cluster.file.product[0].address);
+    let full = FullNode::in_place_of(address, description);
 
     let one = json!({"item_id": item, "quantity": 1});
     let (item_path, price) = (format!("/items/{item}"), json!({"price": "1.00"}));

@@ -2,6 +2,7 @@
 
 mod audit;
 mod crash_matrix;
+mod lost_store;
 mod other_card;
 mod outage;
 mod payments;

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use agora_group::internal::{List, check_lists};
 use agora_group::{catch_history_failure, temporary_history};
 use agora_machine::{History, Record, StateMachine};
 use agora_process::internal::ClusterConfig;
@@ -31,6 +32,8 @@ const CHECKSUM_BYTES: u64 = 32;
 const TRAILER_BYTES: u64 = 8 * SECTIONS as u64 + CHECKSUM_BYTES;
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 pub(crate) const BATCH_BYTES_MAX: usize = 16 << 20;
+/// A node ends a batch after 128 KiB, and no record is empty. An empty one would grow 32-fold as it is decoded.
+const BATCH_RECORDS_MAX: usize = 128 << 10;
 
 /// The parts of a backup, in file order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +108,7 @@ fn read_batch(section: &mut impl BufRead) -> anyhow::Result<Option<Records>> {
     ensure!(length <= BATCH_BYTES_MAX, "a batch of {length} bytes exceeds the limit of {BATCH_BYTES_MAX}");
     let mut body = vec![0; length];
     section.read_exact(&mut body).context("a batch is truncated")?;
+    check_lists(&body, &[List::new("records", &[1], BATCH_RECORDS_MAX)]).map_err(anyhow::Error::msg)?;
     Ok(Some(Records::decode(Bytes::from(body))?))
 }
 
@@ -319,5 +323,13 @@ mod tests {
             bytes.extend(Sha256::digest(&bytes));
             assert!(verify(&bytes).unwrap_err().to_string().contains("section lengths"), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn the_records_of_a_batch_are_counted_before_they_are_decoded() {
+        let read =
+            |count| read_batch(&mut &encode_batch(&Records { records: vec![Default::default(); count] })[..]);
+        assert!(read(BATCH_RECORDS_MAX).is_ok());
+        assert!(read(BATCH_RECORDS_MAX + 1).is_err_and(|why| why.to_string().contains("records")));
     }
 }

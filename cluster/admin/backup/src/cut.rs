@@ -13,7 +13,7 @@
 
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::ledger_refusal;
+use agora_admin::internal::Survey;
 use agora_admin::{Access, Prober};
 use agora_db_node::service::HOLD_MAX;
 use agora_ledger::internal::SNAPSHOT_PATH;
@@ -21,6 +21,7 @@ use agora_process::Role;
 use agora_process::internal::ClusterConfig;
 use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{Drained, HoldRequest, SnapshotPart, Transfer};
+use agora_proto::shop::{HEADER, Wanted};
 use agora_proto::snapshot::Records;
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::channel::mpsc;
@@ -41,32 +42,47 @@ pub(crate) struct Cut {
     pub ledger: reqwest::Response,
     pub customer: Pinned,
     pub product: Pinned,
-    /// Set if the ledger lacks the shop's payments.
-    pub ledger_refusal: Option<String>,
 }
 
 /// Attempts cuts, and adapts the hold to the network.
-#[derive(Default)]
-pub(crate) struct Coordinator {
+pub(crate) struct Coordinator<'a> {
+    cluster: &'a ClusterConfig,
+    access: Access,
+    prober: Prober,
+    /// The group id of a ledger that is being rebuilt, and so is read although it is not the shop's yet.
+    rebuilt: Option<u64>,
     overruns: u32,
 }
 
-impl Coordinator {
-    pub(crate) async fn attempt(&mut self, cluster: &ClusterConfig, access: &Access) -> anyhow::Result<Cut> {
+impl<'a> Coordinator<'a> {
+    pub(crate) fn new(cluster: &'a ClusterConfig, rebuilt: Option<u64>) -> anyhow::Result<Self> {
+        let (access, prober) = (Access::for_cluster(cluster)?, Prober::for_cluster(cluster)?);
+        Ok(Coordinator { cluster, access, prober, rebuilt, overruns: 0 })
+    }
+
+    /// Finds the shop's groups. Fails if a store is not the shop's, which no retry would change.
+    pub(crate) async fn survey(&self) -> anyhow::Result<Survey> {
+        let survey = Survey::take(&self.prober, self.cluster).await;
+        let mut needed =
+            Role::GROUPS.into_iter().filter(|role| *role != Role::Financial || self.rebuilt.is_none());
+        needed.find_map(|role| survey.foreign_because(role)).map_or(Ok(survey), |why| Err(anyhow!(why)))
+    }
+
+    pub(crate) async fn attempt(&mut self, survey: &Survey) -> anyhow::Result<Cut> {
+        let (cluster, access) = (self.cluster, &self.access);
         // Connect first: no client should wait for a handshake, or for a store that is down.
         let http = access.http(Role::Financial);
         let [customer, product] = [Role::Customer, Role::Product].map(|role| access.dialer(role));
         let (customer, product, financial) = tokio::join!(
-            Nodes::find(&customer, &cluster.cluster, &cluster.customer),
-            Nodes::find(&product, &cluster.cluster, &cluster.product),
-            find_ledger(&http, cluster),
+            Nodes::find(&customer, cluster, survey, Role::Customer),
+            Nodes::find(&product, cluster, survey, Role::Product),
+            self.find_ledger(&http, survey),
         );
         let customer = customer.context("the customer database is unavailable")?;
         let product = product.context("the product database is unavailable")?;
-        let (ledger, ledger_refusal) = financial?;
-        let ledger = http.get(ledger + SNAPSHOT_PATH);
+        let ledger = financial.context("the financial service is unavailable")?;
 
-        let (started, duration) = (Instant::now(), self.hold_duration());
+        let (started, duration) = (Instant::now(), hold_duration(self.overruns));
         let holds = join_all(product.all().map(|node| hold(node, duration))).await;
         let cut = timeout(PIN_TIMEOUT, pin(&product.fastest, &customer.fastest, ledger)).await;
         drop(holds);
@@ -77,12 +93,51 @@ impl Coordinator {
         }
         let cut =
             cut.context("the product database kept changing: are all its nodes reachable from here?")?;
-        Ok(Cut { ledger_refusal, ..cut })
+        // Another process may have taken a node's address since the survey. After the pin, that would break its stream.
+        for node in [customer.fastest.name(), product.fastest.name()] {
+            ensure!(survey.is_unchanged(&self.prober, node).await, "{node}: it no longer serves the shop");
+        }
+        Ok(cut)
     }
 
-    fn hold_duration(&self) -> Duration {
-        FIRST_HOLD.saturating_mul(2_u32.saturating_pow(self.overruns / OVERRUNS_PER_DOUBLING)).min(HOLD_MAX)
+    /// The request for the snapshot of the first member that answers a linearizable read.
+    async fn find_ledger(
+        &self,
+        http: &reqwest::Client,
+        survey: &Survey,
+    ) -> anyhow::Result<reqwest::RequestBuilder> {
+        let members: Vec<_> = match self.rebuilt {
+            Some(group) => self
+                .cluster
+                .endpoints(Role::Financial)
+                .iter()
+                .map(|member| (member.clone(), Wanted::Rebuild(group)))
+                .collect(),
+            None => {
+                let serving = survey.serving(Role::Financial).map_err(anyhow::Error::msg)?;
+                serving.into_iter().map(|(member, identity)| (member, Wanted::Shop(identity))).collect()
+            }
+        };
+        let mut probes = FuturesUnordered::new();
+        for (member, wanted) in members {
+            let (url, wanted) = (self.cluster.url(&member.address), wanted.to_header().unwrap_or_default());
+            let [read, snapshot] = ["/ledger", SNAPSHOT_PATH]
+                .map(|path| http.get(format!("{url}{path}")).header(HEADER, &wanted));
+            probes.push(async move { (member.name, succeeds(read).await, snapshot) });
+        }
+        let mut failures = Vec::new();
+        while let Some((name, read, snapshot)) = probes.next().await {
+            match read {
+                Ok(()) => return Ok(snapshot),
+                Err(why) => failures.push(format!("{name}: {}", why.root_cause())),
+            }
+        }
+        bail!(failures.join("; "))
     }
+}
+
+fn hold_duration(overruns: u32) -> Duration {
+    FIRST_HOLD.saturating_mul(2_u32.saturating_pow(overruns / OVERRUNS_PER_DOUBLING)).min(HOLD_MAX)
 }
 
 /// Holds a node's commands until the stream is dropped. Waits for them to drain for at most half of the hold.
@@ -103,29 +158,16 @@ async fn pin(
     let (pinned_at, product_state) = Pinned::at(product).await?;
     let (_, customer) = Pinned::at(customer).await?;
     let ledger = ledger.send().await.and_then(reqwest::Response::error_for_status).map_err(unavailable)?;
-    let cut = Cut { ledger, customer, product: product_state, ledger_refusal: None };
+    let cut = Cut { ledger, customer, product: product_state };
     Ok((product.barrier().await? == pinned_at).then_some(cut))
 }
 
-/// The URL of the first member that answers a linearizable read and knows the shop's witness. Failing that, the URL of
-/// one that does not know it, with its refusal.
-async fn find_ledger(
-    http: &reqwest::Client,
-    cluster: &ClusterConfig,
-) -> anyhow::Result<(String, Option<String>)> {
-    let witness = Prober::for_cluster(cluster)?.any_purchase(cluster, PROBE_TIMEOUT).await;
-    let witness = witness.as_deref();
-    let probe = |url: String| async move { ledger_refusal(http, &url, witness).await.map(|why| (url, why)) };
-    let urls = cluster.endpoints(Role::Financial).iter().map(|member| cluster.url(&member.address));
-    let mut probes: FuturesUnordered<_> = urls.map(probe).collect();
-    let mut found = Err(anyhow!("the financial service has no members"));
-    while let Some(probed) = probes.next().await {
-        match probed {
-            Ok((url, None)) => return Ok((url, None)),
-            other => found = found.or(other.map_err(unavailable)),
-        }
-    }
-    found
+async fn succeeds(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
+    let response = request.timeout(PROBE_TIMEOUT).send().await?;
+    // Reading the body also returns the connection to the pool.
+    let (status, body) = (response.status(), response.text().await?);
+    ensure!(status.is_success(), "{status} {:.1000}", body.trim());
+    Ok(())
 }
 
 fn unavailable(error: reqwest::Error) -> anyhow::Error {
@@ -185,8 +227,7 @@ mod tests {
 
     #[test]
     fn the_hold_grows_only_after_repeated_overruns_and_is_capped() {
-        let holds =
-            [0, 2, 3, 6, 9, u32::MAX].map(|overruns| Coordinator { overruns }.hold_duration().as_millis());
+        let holds = [0, 2, 3, 6, 9, u32::MAX].map(|overruns| hold_duration(overruns).as_millis());
         assert_eq!(holds, [200, 200, 400, 800, 1600, 1600]);
     }
 }

@@ -36,6 +36,6 @@ pub use transfer::Progress;
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::create::{backup, backup_to_stream, snapshot};
+    pub use crate::create::{backup, backup_to_stream, snapshot, snapshot_with_ledger};
     pub use crate::restore::restore;
 }

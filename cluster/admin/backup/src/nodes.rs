@@ -1,11 +1,11 @@
-//! Finds the nodes of a database that serve linearizable reads right now.
+//! Finds the nodes of the shop's database that serve linearizable reads right now.
 
 use std::time::Duration;
 
-use agora_admin::internal::reported_members;
+use agora_admin::internal::{Survey, reported_members};
 use agora_net::{Dialer, HostPort};
-use agora_process::DATABASE_NODES_MAX;
-use agora_process::internal::Endpoint;
+use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_process::{DATABASE_NODES_MAX, Role};
 use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
 use anyhow::{Context, anyhow, bail};
@@ -73,8 +73,16 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub(crate) async fn find(dialer: &Dialer, cluster: &str, listed: &[Endpoint]) -> anyhow::Result<Nodes> {
-        let mut nodes = Nodes::probe(dialer, cluster, listed).await?;
+    pub(crate) async fn find(
+        dialer: &Dialer,
+        config: &ClusterConfig,
+        survey: &Survey,
+        role: Role,
+    ) -> anyhow::Result<Nodes> {
+        let (cluster, listed) = (&config.cluster, config.endpoints(role));
+        let serving: Vec<_> =
+            survey.serving(role).map_err(anyhow::Error::msg)?.into_iter().map(|(node, _)| node).collect();
+        let mut nodes = Nodes::probe(dialer, cluster, &serving).await?;
         // A member added since the cluster file was written takes commands too, and so has to be held.
         let members = reported_members(nodes.fastest.channel.clone(), PROBE_TIMEOUT).await;
         let members = members.into_iter().flatten().take(DATABASE_NODES_MAX);

@@ -36,7 +36,7 @@ pub struct Rebuilt {
 impl Books {
     /// Adds the charge of each paid purchase to the running ledger, voids that of each aborted one, and then adds the
     /// refunds. Blocks.
-    /// The `witness` goes last, so that the ledger keeps refusing payments if this is interrupted.
+    /// The charge of the purchase `witness` goes last, for callers that take it as proof of a complete ledger.
     ///
     /// # Errors
     /// The ledger is unavailable, or the temporary files are unreadable. What was done stays.

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use agora_admin::internal::write_file;
-use agora_db_node::internal::{restore_customer, restore_ledger, restore_product};
+use agora_db_node::internal::NewShop;
 use agora_ledger::snapshot::postings;
 use agora_process::RESTORE_STAGING;
 use agora_process::internal::ClusterConfig;
@@ -35,12 +35,18 @@ pub async fn restore(
         let staged = ClusterConfig { data: target.data.join(RESTORE_STAGING), ..target.clone() };
         archive.set_scratch(&staged.data);
         archive.stop = stop.clone();
+        let shop = NewShop::random();
         for section in [Section::Ledger, Section::Customer, Section::Product, Section::Config] {
             match section {
-                Section::Ledger => restore_ledger(&staged, &mut postings(archive.section(section)?))
+                Section::Ledger => shop
+                    .restore_ledger(&staged, &mut postings(archive.section(section)?))
                     .context("can't restore the ledger")?,
-                Section::Customer => runtime.block_on(restore_customer(&staged, archive.load(section)?))?,
-                Section::Product => runtime.block_on(restore_product(&staged, archive.load(section)?))?,
+                Section::Customer => {
+                    runtime.block_on(shop.restore_customer(&staged, archive.load(section)?))?
+                }
+                Section::Product => {
+                    runtime.block_on(shop.restore_product(&staged, archive.load(section)?))?
+                }
                 Section::Config => write_file(&target, &staged.data.join("cluster.toml"))?,
             }
             ensure!(!stop.is_cancelled(), "interrupted");

@@ -4,9 +4,8 @@ use std::fs::File;
 use std::io::{self, Seek};
 use std::time::{Duration, Instant};
 
-use agora_admin::Access;
 use agora_process::internal::ClusterConfig;
-use anyhow::{Context, bail};
+use anyhow::Context;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -34,9 +33,10 @@ pub(crate) enum Destination {
     Stream,
 }
 
-/// Returns the size of the archive.
+/// Returns the size of the archive. `rebuilt` is the group id of a ledger that is being rebuilt.
 pub(crate) async fn transfer(
     cluster: &ClusterConfig,
+    rebuilt: Option<u64>,
     file: &File,
     destination: Destination,
     timeout: Duration,
@@ -49,11 +49,7 @@ pub(crate) async fn transfer(
     let config = Bytes::from(archived.to_toml()?);
     let mut transfers = 1;
     loop {
-        let cut = take_cut(cluster, timeout).await?;
-        // A restored ledger counts as complete. An audit, though, is how the loss is examined.
-        if let Some(why) = cut.ledger_refusal.as_ref().filter(|_| destination != Destination::Temporary) {
-            bail!("the backup would be incomplete: {why}");
-        }
+        let cut = take_cut(Coordinator::new(cluster, rebuilt)?, timeout).await?;
         let ((chunks, queued), file) = (mpsc::channel(CHUNKS_QUEUED), file.try_clone()?);
         let writer = tokio::task::spawn_blocking(move || write(&file, queued, destination));
         let downloaded = download(config.clone(), cut, Sink { chunks, bytes: 0, progress }).await;
@@ -68,13 +64,13 @@ pub(crate) async fn transfer(
     }
 }
 
-async fn take_cut(cluster: &ClusterConfig, timeout: Duration) -> anyhow::Result<Cut> {
-    let access = Access::for_cluster(cluster)?;
+async fn take_cut(mut coordinator: Coordinator<'_>, timeout: Duration) -> anyhow::Result<Cut> {
     let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_MIN).with_max_delay(BACKOFF_MAX);
     let mut pauses = backoff.with_jitter().without_max_times().build();
-    let (started, mut coordinator) = (Instant::now(), Coordinator::default());
+    let started = Instant::now();
     loop {
-        match coordinator.attempt(cluster, &access).await {
+        let survey = coordinator.survey().await?;
+        match coordinator.attempt(&survey).await {
             Err(error) if started.elapsed() < timeout => tracing::debug!("retrying the cut: {error:#}"),
             outcome => {
                 let timeout = humantime::format_duration(timeout);

@@ -141,8 +141,11 @@ async fn execute(cluster: &Cluster, request: Request) -> Result<Response, Cluste
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {
     let name = cluster.restart(name).await?;
     let Some(why) = why_never_ready(&name, &cluster.probe(Checksums::Skip).await) else {
-        cluster.wait_ready_of(&[&name], RESTART_TIMEOUT).await?;
-        return Ok(Response::Done(name));
+        let names = [name.as_str()];
+        return tokio::select! {
+            ready = cluster.wait_ready_of(&names, RESTART_TIMEOUT) => ready.map(|()| Response::Done(name.clone())),
+            alarm = cluster.wait_for_alarm_of(&name) => Ok(Response::Told(format!("{name}: restarted, but {alarm}"))),
+        };
     };
     match cluster.wait_ready_of(&[&name], EARLY_EXIT_WINDOW).await {
         // It may briefly report ready before it notices the missing peers.

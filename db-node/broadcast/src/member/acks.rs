@@ -247,27 +247,29 @@ impl Member {
         self.purge();
     }
 
-    /// Purges a bounded batch of old entries once the log exceeds its target size by an eighth. Entries
-    /// retained for a snapshot's recipient stay.
+    /// Purges a bounded batch of the entries that are in excess, or that the driver wants gone.
     pub(super) fn purge(&mut self) {
-        let bounds = &self.config.bounds;
-        let (keep_bytes, keep_slots) = (bounds.keep_log_bytes, bounds.keep_log_slots);
-        if self.log.bytes() <= keep_bytes + keep_bytes / 8 && self.log.len() <= keep_slots + keep_slots / 8 {
-            return;
-        }
         let covered = self.acks.state_durable.min(self.acks.settled);
-        let covered = self.retained_after().map_or(covered, |held| covered.min(held));
-        if covered <= self.log.base().slot {
-            return;
-        }
-        let keep_bytes = keep_bytes.max(self.log.bytes().saturating_sub(PURGE_BYTES));
-        let keep_slots = keep_slots.max(self.log.len().saturating_sub(PURGE_SLOTS));
-        let upto = self.log.slot_to_keep_after(keep_bytes, keep_slots).min(covered);
+        let upto = self.excess(covered).unwrap_or_default().max(self.retention.unwanted.min(covered));
         let upto = upto.min(Slot(self.log.base().slot.0 + PURGE_SLOTS));
         if upto > self.log.base().slot {
             self.flush_entries();
             let base = self.log.purge_upto(upto);
             self.persist(vec![Write::Purge(base)], OnDurable::Nothing);
         }
+    }
+
+    /// The slot to purge up to, once the log exceeds its target size by an eighth. Entries retained for peers stay.
+    fn excess(&mut self, covered: Slot) -> Option<Slot> {
+        let bounds = &self.config.bounds;
+        let (keep_bytes, keep_slots) = (bounds.keep_log_bytes, bounds.keep_log_slots);
+        if self.log.bytes() <= keep_bytes + keep_bytes / 8 && self.log.len() <= keep_slots + keep_slots / 8 {
+            return None;
+        }
+        let covered = self.retained_after().into_iter().chain(self.kept_after()).fold(covered, Slot::min);
+        let keep_bytes = keep_bytes.max(self.log.bytes().saturating_sub(PURGE_BYTES));
+        let keep_slots = keep_slots.max(self.log.len().saturating_sub(PURGE_SLOTS));
+        (covered > self.log.base().slot)
+            .then(|| self.log.slot_to_keep_after(keep_bytes, keep_slots).min(covered))
     }
 }

@@ -1,4 +1,4 @@
-//! Log retention for snapshot recipients.
+//! Log retention for snapshot recipients, and as the driver asks.
 //!
 //! Under load, logs are purged faster than a large snapshot is transferred, so the recipient would need
 //! another at once. The donor therefore retains the log after the snapshot, within bounds.
@@ -11,6 +11,10 @@ use crate::ids::{MemberId, Slot};
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Retention {
     peers: Vec<Option<Hold>>,
+    /// See [`Member::keep_log_after`].
+    kept: Option<(Slot, usize)>,
+    /// See [`Member::purge_log_upto`].
+    pub(super) unwanted: Slot,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -22,11 +26,39 @@ struct Hold {
 
 impl Retention {
     pub(super) fn new(members: u16) -> Self {
-        Retention { peers: vec![None; usize::from(members)] }
+        Retention { peers: vec![None; usize::from(members)], kept: None, unwanted: Slot(0) }
     }
 }
 
 impl Member {
+    /// Keeps the entries after `slot` for a lagging or absent peer, as long as the log has at most `max_bytes`.
+    #[doc(hidden)]
+    pub fn keep_log_after(&mut self, slot: Option<Slot>, max_bytes: usize) {
+        self.retention.kept = slot.map(|slot| (slot, max_bytes));
+    }
+
+    /// Purges up to `slot` once the durable state covers it, however short the log is and whoever needs it.
+    #[doc(hidden)]
+    pub fn purge_log_upto(&mut self, slot: Slot) {
+        self.retention.unwanted = slot;
+    }
+
+    /// The last slot that was purged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn purged(&self) -> Slot {
+        self.log.base().slot
+    }
+
+    /// The slot after which the driver wants the log kept, if that is within bounds.
+    pub(super) fn kept_after(&self) -> Option<Slot> {
+        let ((slot, max_bytes), bounds) = (self.retention.kept?, &self.config.bounds);
+        // All members keep this log at once, so it gets less memory than that of a snapshot's donor.
+        let fits = self.log.bytes() <= max_bytes.min(bounds.hold_log_bytes / 4)
+            && self.log.len() <= bounds.hold_log_slots / 4;
+        fits.then_some(slot)
+    }
+
     /// Starts or renews retention for a peer that receives a snapshot at `slot`.
     pub(super) fn retain_log_for(&mut self, to: MemberId, slot: Slot) {
         if to == self.me || to.0 >= self.config.members {
@@ -49,7 +81,7 @@ impl Member {
         }
         let (now, bounds) = (self.now.monotonic, &self.config.bounds);
         if self.log.bytes() > bounds.hold_log_bytes || self.log.len() > bounds.hold_log_slots {
-            self.retention = Retention::new(self.config.members);
+            self.retention.peers.fill(None);
             return None;
         }
         let acknowledged: Vec<Slot> =

@@ -1,6 +1,7 @@
 //! Delivery addresses. A closed account keeps one only while its purchase has a line that a seller can still ship.
 
 use agora_machine::Timestamp;
+use agora_machine::internal::IDENTITY;
 use agora_proto::common::Refusal;
 use agora_proto::v1::customer::{Address, BeginOrder, response::Body};
 
@@ -42,6 +43,13 @@ impl CustomerDb {
     pub(super) fn erase_address_if_due(&mut self, id: PurchaseKey) {
         if self.is_erasable(id) {
             self.orders.erase_address(id);
+        }
+    }
+
+    /// The sweeps of closed accounts miss a purchase that was still in flight.
+    pub(crate) fn erase_address_of_late_purchase(&mut self, buyer_id: u64, id: PurchaseKey) {
+        if self.system.cluster().version >= IDENTITY && !self.accounts.is_open(UserKey::buyer(buyer_id)) {
+            self.erase_address_if_due(id);
         }
     }
 

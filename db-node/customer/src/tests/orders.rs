@@ -253,6 +253,21 @@ fn a_line_that_nobody_can_ship_keeps_no_address() {
 }
 
 #[test]
+fn no_record_keeps_the_address_of_a_purchase_that_completes_after_its_parties_have_left() {
+    for (version, kept) in [(8, 1), (9, 0)] {
+        let mut subject = Subject::shop(version);
+        subject.add(BUYER, 1, 2).unwrap();
+        subject.order_as(key(1, 1), begin_order(1, address())).unwrap();
+        for session in [BUYER, SELLER] {
+            subject.close(session);
+            subject.db.erase_addresses(SWEEP_MAX);
+        }
+        subject.run(complete(1, &[(1, 2)])).unwrap();
+        assert_eq!(subject.stored_addresses(), kept);
+    }
+}
+
+#[test]
 fn erasure_takes_bounded_steps() {
     let mut subject = Subject::shop(8);
     for purchase in 1..=5 {

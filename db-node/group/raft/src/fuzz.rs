@@ -4,7 +4,6 @@ use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use bytes::Bytes;
-use prost::Message;
 
 use crate::types::{LogId, SnapshotMeta};
 use crate::{rpc, state_machine, validate, wire};
@@ -13,7 +12,7 @@ use crate::{rpc, state_machine, validate, wire};
 /// Panics if a message does not round-trip, or if validation admits an append that contradicts itself.
 pub fn fuzz_raft(payload: &[u8]) -> bool {
     check_reply(payload);
-    match pb::RaftRequest::decode(payload).ok().and_then(|request| request.body) {
+    match rpc::decode_request(Bytes::copy_from_slice(payload)).ok().and_then(|request| request.body) {
         Some(Request::Append(request)) => check_append(request).is_some(),
         Some(Request::Vote(request) | Request::PreVote(request)) => check_vote(request).is_some(),
         Some(Request::Snapshot(chunk)) => check_snapshot(chunk).is_some(),

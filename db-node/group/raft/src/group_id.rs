@@ -57,13 +57,13 @@ impl Hooks for SameGroup {
         pb::Handshake { group: self.own.load(Ordering::Relaxed) }.encode_to_vec().into()
     }
 
+    fn is_foreign(&self, extension: &[u8]) -> bool {
+        pb::Handshake::decode(extension)
+            .is_ok_and(|theirs| differ(self.own.load(Ordering::Relaxed), theirs.group))
+    }
+
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
         let theirs = pb::Handshake::decode(extension).map_err(|error| error.to_string())?;
-        if differ(self.own.load(Ordering::Relaxed), theirs.group) {
-            self.strangers.refused(peer);
-            return Err("the two nodes hold data of different groups that were bootstrapped under the same name: give \
-                 the node with the wrong data directory its correct one, or an empty one with `agora replace-node`".into());
-        }
         if theirs.group != NONE {
             self.strangers.admitted(peer);
         }

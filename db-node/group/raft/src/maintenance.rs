@@ -1,16 +1,18 @@
 //! Periodic tasks: snapshots, log purging, maintenance commands and cleanup of abandoned snapshot transfers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agora_group_replica::replica::Replica;
+use agora_group_replica::retention::{Retention, needed_after};
 use agora_group_replica::runtime;
 use agora_group_replica::snapshot::Sink;
 use agora_machine::Timestamp;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use crate::log::change::position;
 use crate::log::store::LogStore;
 use crate::network::Followers;
 use crate::requests::proposer::{Proposed, Proposer};
@@ -29,7 +31,7 @@ const LARGE_LOG_BYTES: u64 = 32 << 20;
 /// Entries that a follower lacks are retained until it has been gone this long. A snapshot of a million items
 /// takes about ten seconds, and without the entries since, the follower would need one after another.
 const KEEP_FOR: Duration = Duration::from_secs(30);
-/// Above this size, nothing is retained for followers.
+/// Above this size, only the budget of [`Retention`] keeps entries for followers.
 const KEEP_BYTES: u64 = 256 << 20;
 
 fn has_applied_since_snapshot(metrics: &Metrics) -> bool {
@@ -43,22 +45,28 @@ pub(crate) struct Maintenance {
     pub(crate) proposer: Proposer,
     pub(crate) followers: Arc<Followers>,
     pub(crate) snapshots: Sink,
+    pub(crate) retention: Retention,
 }
 
 impl Maintenance {
     /// Runs until openraft stops.
     pub(crate) async fn run(self) {
-        let Maintenance { view, log, replica, proposer, followers, snapshots } = self;
+        let Maintenance { view, log, replica, proposer, followers, snapshots, retention } = self;
         let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The first purge must wait until the node has set its budget.
+        ticks.reset();
         let mut seen = BTreeMap::new();
         loop {
             ticks.tick().await;
             if view.metrics().running_state.is_err() {
                 return;
             }
-            let is_due =
-                log.unsnapshotted_bytes() >= SNAPSHOT_BYTES && has_applied_since_snapshot(&view.metrics());
+            let peers = view.links.heard();
+            let requested = retention.purge_due(&peers, position(0));
+            let covered = view.metrics().snapshot.map(|id| id.index);
+            let is_wanted = log.unsnapshotted_bytes() >= SNAPSHOT_BYTES || requested > covered;
+            let is_due = is_wanted && has_applied_since_snapshot(&view.metrics());
             if is_due && view.raft.trigger().snapshot().await.is_err() {
                 return;
             }
@@ -72,14 +80,18 @@ impl Maintenance {
                 sized.disk_bytes()
             });
             let Ok(bytes) = disk_bytes.await else { return };
-            let purgeable = purgeable(&view.metrics(), &seen, bytes);
+            let needed = needed_after(&peers, log.purged().unwrap_or_default());
+            let held = held_after(needed, bytes, retention.budget_bytes()).unwrap_or(u64::MAX);
+            // A peer at 0 may lack the entry with that index too.
+            let purgeable = purgeable(&view.metrics(), &seen, bytes).min(Some(held).filter(|held| *held > 0));
+            let purgeable = purgeable.max(requested.min(covered));
             if let Some(upto) = purgeable.filter(|upto| Some(*upto) > log.purged()) {
                 if view.raft.trigger().purge_log(upto).await.is_err() {
                     return;
                 }
                 followers.retained_from.fetch_max(upto + 1, Ordering::Relaxed);
             }
-            if !view.leads() {
+            if !view.leads() || view.links.notes().alarms.against_commands().is_some() {
                 continue;
             }
             let (replica, now) = (replica.clone(), Timestamp(view.now_ms()));
@@ -93,6 +105,13 @@ impl Maintenance {
             }
         }
     }
+}
+
+/// The index after which the log is kept for peers. A log beyond its budget gives up the slowest of them.
+fn held_after(needed: BTreeSet<u64>, log_bytes: u64, budget_bytes: u64) -> Option<u64> {
+    // The budget counts entries. On disk they take about twice as much in sled, and are freed in whole segments.
+    let is_too_large = log_bytes > 2 * budget_bytes + LARGE_LOG_BYTES;
+    needed.into_iter().nth(is_too_large.into()).filter(|_| budget_bytes > 0)
 }
 
 /// The last index that is covered by the snapshot and not needed by a recently seen follower. Only the leader
@@ -141,5 +160,11 @@ mod tests {
         metrics.replication.as_mut().unwrap().insert(new, None);
         assert_eq!(purgeable(&metrics, &seen, 0), None, "a snapshot transfer retains the log");
         assert_eq!(purgeable(&metrics, &seen, KEEP_BYTES + 1), Some(9000));
+    }
+
+    #[test]
+    fn a_log_beyond_its_budget_gives_up_one_peer_at_a_time() {
+        let held = |log: u64, budget: u64| held_after([5, 70].into(), log << 20, budget << 20);
+        assert_eq!([held(200, 100), held(300, 100), held(1, 0)], [Some(5), Some(70), None]);
     }
 }

@@ -18,13 +18,13 @@ use crate::election::timer::ElectionTimer;
 use crate::log::store::LogStore;
 use crate::membership::change;
 use crate::membership::roster::Roster;
-use crate::requests::commands::{BATCH_COMMANDS, DEADLINE};
+use crate::requests::commands::DEADLINE;
 use crate::requests::proposer::{Proposed, Proposer};
 use crate::requests::read_index::ReadIndex;
 use crate::snapshot::SnapshotReceiver;
 use crate::strangers::Strangers;
 use crate::view::View;
-use crate::{validate, wire};
+use crate::{rpc, validate, wire};
 
 /// Above any forwarded batch. It ensures that an entry fits into an append message.
 const FORWARD_BYTES_MAX: usize = 1 << 20;
@@ -46,7 +46,7 @@ impl Handler for Service {
     /// before that, the next append is answered with a conflict and resent.
     fn request(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
-            let request = pb::RaftRequest::decode(payload).map_err(|error| error.to_string())?;
+            let request = rpc::decode_request(payload)?;
             let reply = pb::RaftReply { body: Some(self.handle(from, request).await?) };
             Ok(match reply.body {
                 Some(Reply::Snapshot(_)) => encode_reply(&reply),
@@ -148,10 +148,6 @@ impl Service {
     async fn forwarded(&self, forward: pb::Forward) -> Result<pb::ForwardReply, String> {
         if forward.commands.iter().map(Bytes::len).sum::<usize>() > FORWARD_BYTES_MAX {
             return Err(format!("commands of more than {FORWARD_BYTES_MAX} bytes at a time"));
-        }
-        // Empty commands take memory too.
-        if forward.commands.len() > BATCH_COMMANDS {
-            return Err(format!("more than {BATCH_COMMANDS} commands at a time"));
         }
         // The sender has timed out by then.
         let proposed = timeout(DEADLINE, self.proposer.propose(forward.commands)).await;

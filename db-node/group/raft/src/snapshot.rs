@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agora_group_replica::replica::Replica;
+use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::runtime;
 use agora_group_replica::snapshot::{Sink, SnapshotFile};
 use agora_proto::raft as pb;
@@ -55,7 +55,13 @@ impl SnapshotReceiver {
         validate::snapshot(vote, &meta, known)?;
         let _guard = self.installing.lock().await;
         tracing::info!(snapshot = %meta, "installing a snapshot");
-        let load = move || self.replica.load(file.records()?).map_err(|error| error.to_string());
+        let load = move || {
+            let loaded = self.replica.load(file.records()?);
+            if let Err(ReplicaError::Storage(error)) = &loaded {
+                file.note_failure(error);
+            }
+            loaded.map_err(|error| error.to_string())
+        };
         let state = runtime::blocking(load).await.map_err(|error| error.to_string())??;
         // If openraft declines it, it must not be freed on openraft's task.
         let share = state.frozen();

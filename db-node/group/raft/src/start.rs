@@ -8,7 +8,7 @@ use agora_group_replica::handle::{Failure, GroupHandle};
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::machine_version::{self, MachineVersion, Unapplied};
 use agora_group_replica::membership::{AnotherPlace, MemberOptions, Peers};
-use agora_group_replica::peer::{Dial, Handshake, Links, PeerService, Tcp, Timing};
+use agora_group_replica::peer::{Dial, Handshake, Lineage, Links, Notes, PeerService, Tcp, Timing};
 use agora_group_replica::replica::history::Alarm;
 use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::runtime;
@@ -224,6 +224,8 @@ pub struct Loaded {
     pub replica: Replica,
     /// The spool directory for incoming snapshots.
     pub scratch: PathBuf,
+    /// With the directory's lineage, unless the disk is simulated.
+    pub notes: Notes,
 }
 
 async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartError> {
@@ -240,9 +242,10 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
             return Err(Unapplied { directory: path }.into());
         }
         record_version(kind.version, &log, &replica).map_err(log_failed)?;
+        let notes = Notes::new(Lineage::open(&log).map_err(|error| log_failed(error.to_string()))?);
         let log = LogStore::open(log).map_err(log_failed)?;
         let scratch = directory.scratch().map_err(|error| state_failed(error.into()))?;
-        Ok(Loaded { disk: directory.disk().as_u128(), log, replica, scratch, path })
+        Ok(Loaded { disk: directory.disk().as_u128(), log, replica, scratch, path, notes })
     });
     loaded.await.map_err(|error| StartError::CutOff(error.to_string()))?
 }
@@ -328,7 +331,7 @@ async fn assemble(
     timing: Timing,
     calls_max: usize,
 ) -> Started {
-    let Loaded { path, disk, log, replica, scratch } = loaded;
+    let Loaded { path, disk, log, replica, scratch, notes } = loaded;
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
     let (publish_applied, applied) = watch::channel(0);
     let mut machine =
@@ -340,7 +343,7 @@ async fn assemble(
     let (group, strangers) = (machine.group(), Arc::new(Strangers::to(&members)));
     let hooks = Box::new(SameGroup { own: machine.group(), strangers: Arc::clone(&strangers) });
     let protocol = replica.kind().raft_name;
-    let handshake = Handshake { cluster: cluster.clone(), protocol, version, me, hooks };
+    let handshake = Handshake { cluster: cluster.clone(), protocol, version, me, hooks, notes };
     let links = Links::new(handshake, dial, timing, background.stop.clone());
     let config = config::openraft(&cluster, links.timers())
         .validate()
@@ -367,15 +370,15 @@ async fn assemble(
 
     let closing = CancellationToken::new();
     let (sink, installing) = (Sink::new(scratch), Arc::default());
-    let publisher = Publisher::new(links.clone(), path.clone(), sink.progress());
+    let publisher = Publisher::new(links.clone(), path.clone(), sink.progress(), replica.clock().clone());
     let status = publisher.status();
     let (handle, commands, queries) = replica.handle(calls_max, &publisher, applied_index);
+    let handle = handle.with_controls(&publisher);
     let report = StatusReport {
         view: view.clone(),
         log: log.clone(),
         applied: applied.clone(),
         group,
-        strangers: Arc::clone(&strangers),
         terms,
         publisher,
     };
@@ -398,8 +401,11 @@ async fn assemble(
         proposer: proposer.clone(),
         followers,
         snapshots: snapshots.sink.clone(),
+        retention: handle.retention().clone(),
     };
     background.spawn(maintenance.run());
+    let (noted, wal) = (links.clone(), log.clone());
+    background.spawn(async move { noted.notes().store_lineage(wal.writer()).await });
     let callers = TaskTracker::new();
     let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());

@@ -14,7 +14,6 @@ use tokio::time::timeout;
 
 use crate::group_id;
 use crate::log::store::LogStore;
-use crate::strangers::Strangers;
 use crate::terms::Terms;
 use crate::types::{Membership, Metrics, NodeId, nodes};
 use crate::view::{View, is_majority};
@@ -25,16 +24,11 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// full ones.
 const LAG_MAX: u64 = 1_000;
 
-/// A lone node bootstraps without asking anyone, so it does that beside a group that could not reach it in time.
-const CLAIMED: &str = "this node is a group of one, but another group has it as a member: if it started empty, \
-                       give it the current cluster file, and empty its directory again";
-
 pub(crate) struct StatusReport {
     pub(crate) view: View,
     pub(crate) log: LogStore,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) group: Arc<AtomicU64>,
-    pub(crate) strangers: Arc<Strangers>,
     pub(crate) terms: Arc<Mutex<Terms>>,
     pub(crate) publisher: Publisher,
 }
@@ -91,9 +85,6 @@ impl StatusReport {
         {
             (*leader, *role) = (None, "follower");
             not_ready_because.get_or_insert_with(|| why.into());
-        }
-        if metrics.membership_config.voter_ids().count() == 1 && self.strangers.claim_this_node() {
-            not_ready_because.get_or_insert_with(|| CLAIMED.into());
         }
         GroupStatus {
             not_ready_because,

@@ -10,12 +10,14 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 
+use crate::alarms::Alarms;
 use crate::diagnostics::Diagnostics;
-use crate::log_clock::LogClock;
+use crate::log_clock::{LogClock, ShopView};
 use crate::machine::FrozenState;
 use crate::membership::{Changed, Members, MembershipChange};
+use crate::retention::Retention;
 use crate::runtime;
-use crate::status::{GroupStatus, Protocol};
+use crate::status::{GroupStatus, Protocol, Publisher};
 
 /// Pending checksum requests. They run one at a time, because each scans the whole state on a blocking thread
 /// that applying may need.
@@ -108,6 +110,26 @@ pub trait Resize: Send + Sync {
     fn submit(&self, change: MembershipChange) -> BoxFuture<'_, Changed>;
 }
 
+/// The files of a member's state. `pace` is called between steps: it may sleep, or return false to cancel the work.
+pub trait Stores: Send + Sync {
+    /// An estimate of a snapshot's size, or 0 before the first. Blocks to renew it if the state may have grown from a
+    /// size that `fits` to one that does not.
+    fn snapshot_bytes(&self, fits: &dyn Fn(u64) -> bool) -> u64;
+    /// Takes one step of a scrub. Blocks.
+    fn scrub(&self, step: StoreStep, pace: &mut dyn FnMut() -> bool) -> Result<(), String>;
+}
+
+/// What a scrub does to the [`Stores`].
+#[derive(Clone, Copy, Debug)]
+pub enum StoreStep {
+    /// Reads the history store, and marks the directory if it is corrupt.
+    VerifyHistory,
+    /// Verifies the state store, and rids it of erased data.
+    ReplaceState,
+    /// Rids a history table of the rows that were removed before the state was replaced.
+    Erase(agora_machine::TableId),
+}
+
 type TakeSnapshot = Arc<dyn Fn() -> (u64, Arc<dyn FrozenState>) + Send + Sync>;
 
 /// A group, as its service sees it. Cheap to clone.
@@ -118,10 +140,13 @@ pub struct GroupHandle {
     queries: mpsc::Sender<Query>,
     status: Arc<dyn Fn() -> GroupStatus + Send + Sync>,
     checksum: Arc<dyn Fn(u64) -> (u64, u32) + Send + Sync>,
+    stores: Option<Arc<dyn Stores>>,
     checksum_permits: Arc<Semaphore>,
     /// Held during a checksum computation.
     checksum_lock: Arc<Mutex<()>>,
     diagnostics: watch::Receiver<Diagnostics>,
+    alarms: Alarms,
+    retention: Retention,
     clock: LogClock,
     snapshot: Option<TakeSnapshot>,
     resize: Option<Arc<dyn Resize>>,
@@ -145,9 +170,12 @@ impl GroupHandle {
             queries,
             status,
             checksum,
+            stores: None,
             checksum_permits,
             checksum_lock,
             diagnostics: watch::Sender::default().subscribe(),
+            alarms: Alarms::default(),
+            retention: Retention::default(),
             clock: LogClock::default(),
             snapshot: None,
             resize: None,
@@ -168,9 +196,27 @@ impl GroupHandle {
         GroupHandle { resize: Some(resize), ..self }
     }
 
+    /// Shares the alarms and the retention with the protocol.
+    #[doc(hidden)]
+    pub fn with_controls(self, publisher: &Publisher) -> Self {
+        GroupHandle { alarms: publisher.alarms().clone(), retention: publisher.retention.clone(), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn retention(&self) -> &Retention {
+        &self.retention
+    }
+
+    /// Has the member purge its WAL up to this position, in the background and as far as it has applied. It first waits
+    /// up to `patience` for members that lack those entries, and would then need a snapshot.
+    #[doc(hidden)]
+    pub fn purge_log(&self, upto: u64, patience: Duration) {
+        self.retention.request_purge(upto, patience);
+    }
+
     /// The latest member list that this node knows to be committed.
     pub fn members(&self) -> Members {
-        match self.published_status().protocol {
+        match self.protocol_status().protocol {
             Some(Protocol::Raft { members, members_since, group, .. }) => {
                 Members::new(group, members_since, members)
             }
@@ -187,6 +233,15 @@ impl GroupHandle {
         }
     }
 
+    pub(crate) fn with_stores(self, stores: Arc<dyn Stores>) -> Self {
+        GroupHandle { stores: Some(stores), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn stores(&self) -> Option<Arc<dyn Stores>> {
+        self.stores.clone()
+    }
+
     /// The latest epochs or terms, and the links that are down.
     pub fn diagnostics(&self) -> Diagnostics {
         self.diagnostics.borrow().clone()
@@ -201,13 +256,20 @@ impl GroupHandle {
         self.clock.clone()
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_stopped(&self) -> bool {
         self.commands.is_closed()
     }
 
     /// The system tables as this node has applied them, if the state machine has any.
     pub fn system(&self) -> Option<Summary> {
         self.clock.system()
+    }
+
+    /// Follows what those tables say about the shop.
+    #[doc(hidden)]
+    pub fn shop(&self) -> watch::Receiver<ShopView> {
+        self.clock.shop.subscribe()
     }
 
     /// The last applied position and the state at it, in constant time. Blocks while a batch is applied.
@@ -230,6 +292,9 @@ impl GroupHandle {
     /// Submits a command at once. The future yields the state machine's response when the command is durable
     /// on a quorum and applied. Of the failures, only [`Failure::OutcomeUnknown`] may have taken effect.
     pub fn execute(&self, command: Bytes) -> Answer {
+        if let Some(why) = self.alarms.against_commands() {
+            return Answer::failed(Failure::Unavailable(why));
+        }
         match (self.check)(&command) {
             Ok(()) => self.execute_unchecked(command),
             Err(malformed) => Answer::failed(Failure::Malformed(malformed.0)),
@@ -239,14 +304,36 @@ impl GroupHandle {
     /// Answers a query from a state that includes every command acknowledged before this call. A query changes nothing, so after any
     /// [`Failure`] it may be repeated elsewhere.
     pub fn query(&self, query: Bytes) -> Answer {
+        match self.alarms.against_queries() {
+            Some(why) => Answer::failed(Failure::Unavailable(why)),
+            None => self.query_unchecked(query),
+        }
+    }
+
+    /// As [`GroupHandle::query`], whatever alarm is raised.
+    #[doc(hidden)]
+    pub fn query_unchecked(&self, query: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
         let taken = self.queries.try_send(Query { query, answer });
         taken.map_or_else(refused, |()| Answer { answered, if_stopped: Failure::Unavailable })
     }
 
-    /// The latest published status.
+    #[doc(hidden)]
+    pub fn alarms(&self) -> &Alarms {
+        &self.alarms
+    }
+
+    /// The latest published status, in which an alarm overrides the protocol's readiness.
     #[doc(hidden)]
     pub fn published_status(&self) -> GroupStatus {
+        let mut status = self.protocol_status();
+        status.not_ready_because = self.alarms.against_commands().or(status.not_ready_because);
+        status
+    }
+
+    /// The same without the alarms.
+    #[doc(hidden)]
+    pub fn protocol_status(&self) -> GroupStatus {
         (self.status)()
     }
 

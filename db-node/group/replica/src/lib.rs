@@ -9,17 +9,22 @@
 //! | `recovery`, `reporter` | the first state of a new group; a member's report in the log |
 //! | `replica` | the state machine in memory, with its stores |
 //! | `handle` | the interface of a group |
-//! | `status`, `diagnostics`, `membership` | what a member publishes; member lists and their changes |
+//! | `status`, `diagnostics`, `membership`, `retention` | what a member publishes; member lists; how much log it keeps |
 //! | `snapshot`, `peer`, `wal` | snapshot transfer; links between members; group commit |
 //! | `machine`, `machine_version`, `log_clock` | any state machine behind one type; its version; log time |
+//! | `alarms`, `lists` | conditions that need an operator; limits on the lists in a message |
 //! | `runtime` | the seam for deterministic simulation |
 
+#[doc(hidden)]
+pub mod alarms;
 #[doc(hidden)]
 pub mod compat;
 #[doc(hidden)]
 pub mod diagnostics;
 #[doc(hidden)]
 pub mod handle;
+#[doc(hidden)]
+pub mod lists;
 #[doc(hidden)]
 pub mod log_clock;
 #[doc(hidden)]
@@ -36,6 +41,8 @@ pub mod recovery;
 pub mod replica;
 #[doc(hidden)]
 pub mod reporter;
+#[doc(hidden)]
+pub mod retention;
 #[doc(hidden)]
 pub mod runtime;
 #[doc(hidden)]

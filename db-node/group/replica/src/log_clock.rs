@@ -7,8 +7,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use agora_machine::Summary;
+use agora_machine::{ClusterState, Summary};
+use agora_proto::shop;
 use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::machine::AnyMachine;
+
+/// A group's settings and what it knows about its shop, at one log position.
+pub type ShopView = (Arc<ClusterState>, Arc<shop::State>);
 
 /// The wall clock may lead the lower bound by this much, which covers the commit latency.
 const LEAD_MS: u64 = 100;
@@ -38,6 +45,7 @@ impl TimeBase {
 #[derive(Clone, Debug, Default)]
 pub struct LogClock {
     seen: Arc<Mutex<Option<Seen>>>,
+    pub(crate) shop: watch::Sender<ShopView>,
 }
 
 #[derive(Debug)]
@@ -57,8 +65,15 @@ impl Seen {
 
 impl LogClock {
     /// Notes the system tables after a change of the state. A machine without them goes by wall time.
-    pub fn observe(&self, system: Option<Summary>) {
-        let Some(system) = system else { return };
+    pub(crate) fn observe(&self, machine: &dyn AnyMachine) {
+        let Some(system) = machine.system() else { return };
+        let is_seen = |shop| {
+            let seen = self.shop.borrow();
+            Arc::ptr_eq(&seen.0, &system.cluster) && Arc::ptr_eq(&seen.1, shop)
+        };
+        if let Some(shop) = machine.shop().filter(|shop| !is_seen(*shop)) {
+            self.shop.send_replace((Arc::clone(&system.cluster), Arc::clone(shop)));
+        }
         let anchor = (system.time.0, Instant::now());
         match &mut *self.seen.lock() {
             Some(seen) if seen.earliest_ms() >= anchor.0 => seen.system = system,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use agora_machine::{
     Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
 };
+use agora_proto::shop;
 use bytes::Bytes;
 
 use crate::machine_version::MachineVersion;
@@ -52,6 +53,7 @@ pub(crate) trait AnyMachine: FrozenState {
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
     fn take_changes(&mut self) -> Changes;
     fn system(&self) -> Option<Summary>;
+    fn shop(&self) -> Option<&Arc<shop::State>>;
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
     fn history_rows(&mut self) -> Vec<&mut HistoryRows>;
     fn command_reads_history(&self, command: &[u8]) -> bool;
@@ -79,6 +81,9 @@ impl<M: StateMachine> AnyMachine for M {
     }
     fn system(&self) -> Option<Summary> {
         StateMachine::system(self)
+    }
+    fn shop(&self) -> Option<&Arc<shop::State>> {
+        StateMachine::shop(self)
     }
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         StateMachine::live_records(self)

@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 64;
 /// The members of an existing group redial a node at least every 300 ms.
 const REDIAL_ON_LOOPBACK: Duration = Duration::from_millis(400);
 /// Across machines, their attempt may also be waiting for one that was down.
-pub const REDIAL: Duration = Duration::from_secs(3);
+const REDIAL: Duration = Duration::from_secs(3);
 
 /// The error for calls to a removed node.
 pub const REMOVED: &str = "this node was removed from the group";

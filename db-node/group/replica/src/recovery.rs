@@ -67,6 +67,13 @@ impl Seed {
         Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1) })
     }
 
+    /// The id floor of a group that replaces one with the floor `previous`.
+    #[doc(hidden)]
+    pub fn id_floor_after(previous: u64) -> u64 {
+        let clock = (UNIX_EPOCH + ID_EPOCH).elapsed().unwrap_or_else(|behind| behind.duration()).as_micros();
+        next_id_floor(previous, (clock % u128::from(CLOCK_MAX)) as u64)
+    }
+
     #[doc(hidden)]
     pub fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), ReplicaError> {
         directory.log().write(LogBatch {
@@ -108,9 +115,7 @@ const STEP_MIN: u64 = 2_000_000_000;
 /// The same data may be recovered twice, and the first group is then unknown to the second. Only the wall clock tells them apart,
 /// so new ids start at its microseconds: no group gives out a million ids a second.
 fn id_floor_command(system: Option<Summary>) -> Bytes {
-    let clock = (UNIX_EPOCH + ID_EPOCH).elapsed().unwrap_or_else(|behind| behind.duration()).as_micros();
-    let previous = system.map_or(0, |system| system.cluster.id_floor);
-    raise_id_floor(next_id_floor(previous, (clock % u128::from(CLOCK_MAX)) as u64))
+    raise_id_floor(Seed::id_floor_after(system.map_or(0, |system| system.cluster.id_floor)))
 }
 
 fn next_id_floor(previous: u64, clock: u64) -> u64 {

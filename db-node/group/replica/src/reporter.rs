@@ -75,7 +75,7 @@ impl Reporter {
         let wall_ms = runtime::wall_clock_ms();
         let measured = wall_ms.wrapping_sub(clock.time_base().log_time_ms(wall_ms)).cast_signed();
         let clock_offset_ms = if measured.abs_diff(reported) > OFFSET_STEP_MS { measured } else { reported };
-        (group.published_status().not_ready_because.is_none() && members.contains(&member)).then(|| Report {
+        (group.protocol_status().not_ready_because.is_none() && members.contains(&member)).then(|| Report {
             member,
             nonce: rand::random(),
             max_version,

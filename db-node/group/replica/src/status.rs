@@ -1,12 +1,23 @@
 //! A node's status, and how either protocol publishes it.
 
 use agora_net::HostPort;
+use agora_proto::alarm::Kind;
 use tokio::sync::watch;
 
+use crate::alarms::Alarms;
 use crate::diagnostics::{Diagnostics, Era};
+use crate::log_clock::LogClock;
 use crate::membership::RaftMember;
 use crate::peer::Links;
-use crate::snapshot::Progress;
+use crate::retention::Retention;
+use crate::snapshot::{Progress, needed_bytes};
+
+const OLD_COPY: &str = "its data directory is an old copy, which lacks later votes and acknowledged writes, so it takes \
+     no part in its group: give it an empty directory with `agora replace-node`. If the \
+     other nodes are no majority, run `agora recover` on the one with the newest data";
+const STRAY: &str = "this node bootstrapped a group of its own, but another group has it as a member: stop it, give it \
+     the current cluster file, and empty its directory. If the other group is the obsolete one, stop that for good and \
+     restart this node instead";
 
 /// A node's view of its group. Positions are slots or log indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -100,10 +111,12 @@ pub struct Publisher {
     links: Links,
     directory: String,
     snapshot: Progress,
+    clock: LogClock,
+    pub(crate) retention: Retention,
 }
 
 impl Publisher {
-    pub fn new(links: Links, directory: String, snapshot: Progress) -> Publisher {
+    pub fn new(links: Links, directory: String, snapshot: Progress, clock: LogClock) -> Publisher {
         let starting =
             GroupStatus { not_ready_because: Some("it is starting".into()), ..GroupStatus::default() };
         Publisher {
@@ -112,11 +125,17 @@ impl Publisher {
             links,
             directory,
             snapshot,
+            clock,
+            retention: Retention::default(),
         }
     }
 
     pub fn status(&self) -> watch::Receiver<GroupStatus> {
         self.status.subscribe()
+    }
+
+    pub(crate) fn alarms(&self) -> &Alarms {
+        &self.links.notes().alarms
     }
 
     pub(crate) fn diagnostics(&self) -> watch::Receiver<Diagnostics> {
@@ -129,13 +148,39 @@ impl Publisher {
     }
 
     pub fn publish(&self, mut status: GroupStatus, quorum: Quorum) {
-        status.not_ready_because = self.cause(quorum).or(status.not_ready_because);
+        let (notes, refusal) = (self.links.notes(), self.snapshot_refusal());
+        notes.update(status.applied, self.retention.snapshot_bytes());
+        notes.alarms.set_from_replication(Kind::Damaged, notes.is_old_copy().then(|| OLD_COPY.into()));
+        notes.alarms.set_from_replication(Kind::Foreign, self.is_stray().then(|| STRAY.into()));
+        notes.alarms.set_from_replication(Kind::NoRoom, refusal.clone());
+        status.not_ready_because = refusal.or_else(|| self.cause(quorum)).or(status.not_ready_because);
         if let Some(why) = &mut status.not_ready_because {
             why.extend(self.snapshot.describe());
         }
         let unreachable = self.links.unreachable();
         self.diagnostics.send_modify(|diagnostics| diagnostics.unreachable = unreachable);
         self.status.send_replace(status);
+    }
+
+    /// Nodes with a stale cluster file bootstrap beside a group that could not reach them in time. A group with an id
+    /// floor was restored or recovered instead, so its callers are those of the group that it replaced.
+    fn is_stray(&self) -> bool {
+        self.links.is_claimed() && self.clock.system().is_none_or(|system| system.cluster.id_floor == 0)
+    }
+
+    fn snapshot_refusal(&self) -> Option<String> {
+        let why = self.snapshot.refusal()?;
+        // A transfer ends at the first chunk that does not fit, so only the peers know the whole size.
+        let bytes =
+            self.links.heard().iter().map(|peer| peer.note.snapshot_bytes).max().filter(|bytes| *bytes > 0);
+        let whole =
+            bytes.map(|bytes| format!(" (the whole snapshot needs about {} MiB)", needed_bytes(bytes) >> 20));
+        Some(format!(
+            "it refuses the snapshot that it needs to catch up, for lack of space in {}: {why}{}. Free space or enlarge \
+             the disk, and it retries by itself",
+            self.directory,
+            whole.unwrap_or_default()
+        ))
     }
 
     fn cause(&self, quorum: Quorum) -> Option<String> {

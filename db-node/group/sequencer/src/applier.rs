@@ -148,7 +148,11 @@ fn install(
         Ok(records) => records,
         Err(error) => return Ok(Err(error)),
     };
-    match replica.try_install(records, position::of(slot, epoch)) {
+    let installed = replica.try_install(records, position::of(slot, epoch));
+    if let Err(ReplicaError::Storage(error)) = &installed {
+        file.note_failure(error);
+    }
+    match installed {
         Ok(()) => {
             applied.advance(slot);
             Ok(Ok(()))

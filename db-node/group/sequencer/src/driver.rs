@@ -12,6 +12,7 @@ use agora_group_replica::handle::{Failure, Query};
 use agora_group_replica::log_clock::TimeBase;
 use agora_group_replica::membership::REMOVED;
 use agora_group_replica::peer::Pacing;
+use agora_group_replica::retention::{Retention, needed_after};
 use agora_group_replica::runtime::wall_clock_ms;
 use agora_machine::Timestamp;
 use agora_sabotage::Promise;
@@ -33,7 +34,7 @@ use crate::status_report::StatusReport;
 
 /// Keeps peers from starving clients and timers.
 const EVENTS_PER_ITERATION: usize = 512;
-/// How often the timers are adjusted to the measured round-trip time.
+/// How often the timers are adjusted to the measured round-trip time, and the log's retention to the peers.
 const RETIME_EVERY: Duration = Duration::from_millis(100);
 
 /// How long a handshake that reveals a group defers a bootstrap. Keepalives and redials renew it well before.
@@ -44,6 +45,7 @@ pub(crate) struct Inputs {
     pub(crate) commands: Commands,
     pub(crate) queries: Queries,
     pub(crate) state_durable: watch::Receiver<Slot>,
+    pub(crate) retention: Retention,
 }
 
 pub(crate) struct Sinks {
@@ -148,6 +150,16 @@ impl Driver {
             let timers = self.sinks.outbox.links.timers();
             self.member.set_timing(Timing::for_network(timers.rtt, timers.heartbeat, timers.failure_timeout));
             (self.pacing, self.retime_at) = (timers.pacing(), Instant::now() + RETIME_EVERY);
+            self.retain_log();
+        }
+    }
+
+    fn retain_log(&mut self) {
+        let (retention, peers) = (&self.inputs.retention, self.sinks.outbox.links.heard());
+        let needed = needed_after(&peers, self.member.purged().0).first().copied().map(Slot);
+        self.member.keep_log_after(needed, usize::try_from(retention.budget_bytes()).unwrap_or(usize::MAX));
+        if let Some(upto) = retention.purge_due(&peers, 0) {
+            self.member.purge_log_upto(Slot(upto));
         }
     }
 
@@ -164,7 +176,7 @@ impl Driver {
                 None => std::future::pending().await,
             }
         };
-        let Inputs { events, commands, queries, state_durable } = &mut self.inputs;
+        let Inputs { events, commands, queries, state_durable, .. } = &mut self.inputs;
         tokio::select! {
             Some(event) = events.recv() => Ok(Some(event)),
             persisted = self.sinks.log.persisted.changed() => {

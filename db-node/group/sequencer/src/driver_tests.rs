@@ -48,6 +48,7 @@ impl Harness {
             version: 1,
             me: NodeId::new(1, 2),
             hooks,
+            notes: Default::default(),
         };
         let stop = CancellationToken::new();
         let (events_in, events) = mpsc::channel(16);
@@ -62,14 +63,14 @@ impl Harness {
         let (readers, read_jobs) = mpsc::channel(64);
         let (snapshots, wanted) = mpsc::channel(1);
         let (state_report, state_durable) = watch::channel(Slot(0));
-        let publisher = Publisher::new(links.clone(), String::new(), Default::default());
+        let publisher = Publisher::new(links.clone(), String::new(), Default::default(), Default::default());
         let status = StatusReport::new(view.clone(), address_book, publisher);
         let outbox = Outbox::new(links, 1, &LinkFaults::default());
         let clock = Clock::start();
         let durable = bootstrapped();
         let member = Member::new(Config::new(ME, 3), durable, clock.now());
         let (commands, queries) = (Commands::new(commands), Queries::new(queries));
-        let inputs = Inputs { events, commands, queries, state_durable };
+        let inputs = Inputs { events, commands, queries, state_durable, retention: Retention::default() };
         let log = Wal::new(Arc::new(writer), Fatal::new().0);
         let tracker = Tracker::new(view, None, &member);
         let sinks = Sinks { log, applier, readers, inline: None, outbox, snapshots, status, tracker };

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use agora_broadcast::{MemberId, Slot};
-use agora_group_replica::peer::{Links, NodeId};
+use agora_group_replica::peer::{Fitness, Links, NodeId};
 use agora_group_replica::snapshot::{self, RESUME_WITHIN, Sink, SnapshotFile, Window};
 use agora_proto::broadcast::call::Body;
 use agora_proto::broadcast::{Call, FetchChunk, FetchChunkReply};
@@ -32,9 +32,8 @@ impl Fetcher {
     pub(crate) async fn run(self, mut wanted: mpsc::Receiver<MemberId>) {
         let mut last_donor = None;
         while let Some(from) = self.next(&mut wanted).await {
-            let resumed = last_donor.filter(|donor| self.links.is_up(*donor)).zip(self.sink.resume_at());
-            let Some((donor, at)) = resumed.or_else(|| Some((self.links.node(from.0.into())?, (0, 0))))
-            else {
+            let resumed = last_donor.filter(|donor| self.can_donate(*donor)).zip(self.sink.resume_at());
+            let Some((donor, at)) = resumed.or_else(|| Some((self.donor(from)?, (0, 0)))) else {
                 continue;
             };
             last_donor = Some(donor);
@@ -45,6 +44,23 @@ impl Fetcher {
             // The protocol asks again if this one did not help.
             while wanted.try_recv().is_ok() {}
         }
+    }
+
+    fn can_donate(&self, node: NodeId) -> bool {
+        self.links.fitness(node) > Some(Fitness::Damaged)
+    }
+
+    /// The protocol's choice, unless that has the damage mark: then the peer without one that has applied the most.
+    fn donor(&self, suggested: MemberId) -> Option<NodeId> {
+        let suggested = self.links.node(suggested.0.into())?;
+        if self.can_donate(suggested) {
+            return Some(suggested);
+        }
+        let peers = self.links.heard().into_iter().filter_map(|peer| Some((peer.note.applied, peer.node?)));
+        peers
+            .filter(|(applied, node)| *applied != Some(0) && self.can_donate(*node))
+            .max()
+            .map(|(_, node)| node)
     }
 
     async fn next(&self, wanted: &mut mpsc::Receiver<MemberId>) -> Option<MemberId> {

@@ -1,13 +1,10 @@
 //! The broadcast's part of the `peer` fuzz target.
 
-use agora_proto::broadcast as pb;
-use prost::Message;
-
 use crate::wire;
 
 /// Returns whether the payload is a valid frame. Panics if it is, but does not round-trip.
 pub fn fuzz_broadcast(payload: &[u8]) -> bool {
-    let Ok(Ok(message)) = pb::Frame::decode(payload).map(wire::decode) else { return false };
+    let Ok(message) = wire::read(payload.to_vec().into()) else { return false };
     let frame = wire::encode(&message);
     assert_eq!(wire::decode(frame), Ok(message));
     true
@@ -15,6 +12,9 @@ pub fn fuzz_broadcast(payload: &[u8]) -> bool {
 
 #[test]
 fn a_frame_round_trips() {
+    use agora_proto::broadcast as pb;
+    use prost::Message;
+
     let (epoch, body) = (Some(pb::Epoch::default()), Some(pb::frame::Body::Ack(pb::Ack {})));
     assert!(fuzz_broadcast(&pb::Frame { epoch, body, ..pb::Frame::default() }.encode_to_vec()));
 }

@@ -1,6 +1,7 @@
 //! The broadcast's part of the handshake: member names, and gossip of the address book.
 
 use agora_broadcast::MemberId;
+use agora_group_replica::lists::{List, MEMBERS_MAX};
 use agora_group_replica::peer::{Hooks, NodeId};
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
@@ -10,6 +11,14 @@ use tokio::sync::mpsc;
 use crate::address_book::{AddressBook, Location, from_pb, to_pb};
 use crate::event::{Event, member_id};
 use crate::membership::{SharedView, encoding};
+
+/// Every list in a `Handshake` and its `HandshakeExtension`.
+pub(crate) const LISTS: &[List] = &[
+    List::new("moved members", &[3, 1], MEMBERS_MAX),
+    List::packed("active members", &[17, 3], MEMBERS_MAX),
+    List::packed("joining members", &[17, 4], MEMBERS_MAX),
+    List::new("identities", &[17, 5], MEMBERS_MAX),
+];
 
 pub(crate) struct Members {
     pub(crate) view: SharedView,
@@ -35,7 +44,6 @@ impl Members {
         extension: pb::HandshakeExtension,
     ) -> Result<MemberId, String> {
         let theirs = extension.view.map(encoding::view).transpose().map_err(|error| error.to_string())?;
-        let is_foreign = theirs.as_ref().is_some_and(|(list, _)| self.view.get().is_foreign(list));
         let highest = theirs.iter().flat_map(|(list, _)| list.ids()).fold(peer, MemberId::max);
         if let Some((list, identities)) = theirs {
             self.view.update(|view| view.merge(Some(peer), list, identities));
@@ -50,7 +58,6 @@ impl Members {
         let highest = view.ids().into_iter().fold(highest, MemberId::max);
         let problem = match (view.is_candidate(peer, name), view.ids().contains(&peer)) {
             (true, _) if !extension.resizable => "it runs an older release",
-            (true, _) if is_foreign => "its data belongs to another group",
             (true, _) => return Ok(highest),
             (false, true) if view.name(peer) == Some(name) => return Ok(highest),
             (false, true) => "the cluster files differ",
@@ -70,6 +77,16 @@ impl Hooks for Members {
             pb::Handshake { name: self.own_name(), moves: self.address_book.own_moves(), address_book };
         let extension = pb::HandshakeExtension { resizable: true, view: encoding::view_to(&self.view.get()) };
         [handshake.encode_to_vec(), extension.encode_to_vec()].concat().into()
+    }
+
+    fn lists(&self) -> &'static [List] {
+        LISTS
+    }
+
+    fn is_foreign(&self, extension: &[u8]) -> bool {
+        let theirs =
+            pb::HandshakeExtension::decode(extension).ok().and_then(|it| encoding::view(it.view?).ok());
+        theirs.is_some_and(|(list, _)| self.view.get().is_foreign(&list))
     }
 
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {

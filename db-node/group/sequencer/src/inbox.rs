@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use agora_group_replica::alarms::Alarms;
 use agora_group_replica::peer::{Handler, NodeId};
-use agora_group_replica::snapshot::encode_reply;
+use agora_group_replica::snapshot::{DAMAGED, encode_reply};
+use agora_proto::alarm::Kind;
 use agora_proto::broadcast as pb;
 use agora_proto::broadcast::call::Body;
 use bytes::Bytes;
@@ -20,13 +22,13 @@ pub(crate) struct Inbox {
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) donor: Arc<Donor>,
     pub(crate) resizer: Arc<Resizer>,
+    pub(crate) alarms: Alarms,
 }
 
 impl Handler for Inbox {
     fn message(&self, from: NodeId, payload: Bytes) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let frame = pb::Frame::decode(payload).map_err(|error| error.to_string())?;
-            let message = wire::decode(frame).map_err(|malformed| malformed.to_string())?;
+            let message = wire::read(payload)?;
             self.events
                 .send(Event::Received { from: member_id(from), message })
                 .await
@@ -46,6 +48,7 @@ impl Handler for Inbox {
             };
             match body {
                 Body::Retransmission(frame) => self.message(from, frame).await.map(|()| Bytes::new()),
+                Body::FetchChunk(_) if self.alarms.is_raised(Kind::Damaged) => Err(DAMAGED.into()),
                 Body::FetchChunk(fetch) => Ok(encode_reply(&self.donor.chunk(member_id(from), fetch).await?)),
             }
         })

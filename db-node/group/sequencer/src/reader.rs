@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use agora_broadcast::Slot;
 use agora_group_replica::handle::{Failure, Query};
 use agora_group_replica::replica::Replica;
+use agora_group_replica::replica::history::catch_history_failure;
 use agora_machine::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -53,7 +54,10 @@ fn run(replica: &Replica, applied: &Applied, jobs: &Mutex<mpsc::Receiver<ReadJob
         let reached = applied.wait(slot).is_ok();
         for Query { query, answer } in queries {
             let result = match reached {
-                true => replica.query(now, &query).map_err(|malformed| Failure::Malformed(malformed.0)),
+                true => match catch_history_failure(|| replica.query(now, &query)) {
+                    Ok(answered) => answered.map_err(|malformed| Failure::Malformed(malformed.0)),
+                    Err(error) => Err(Failure::Unavailable(error.to_string())),
+                },
                 false => Err(Failure::Unavailable("this node is stopping".into())),
             };
             // The client may have given up.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use agora_broadcast::{
     Base, DiskId, Entry, Epoch, Incarnation, MemberId, Request, RequestId, RosterEntry, Sequence, Slot,
 };
+use agora_group_replica::lists::{List, MEMBERS_MAX, check_lists};
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
 use prost::Message;
@@ -209,6 +210,9 @@ pub(crate) fn base(base: &Base) -> Vec<u8> {
 }
 
 pub(crate) fn read_base(bytes: &[u8]) -> Result<Base, BadRecord> {
+    // A base also comes from the donor of a snapshot.
+    let lists = [List::new("senders", &[4], MEMBERS_MAX), List::new("members", &[5, 2], MEMBERS_MAX)];
+    check_lists(bytes.get(1..).unwrap_or_default(), &lists).map_err(BadRecord::Senseless)?;
     let record: BaseRecord = decode(Bytes::copy_from_slice(bytes))?;
     let sequenced = record
         .sequenced

@@ -8,7 +8,7 @@ use agora_group_replica::handle::GroupHandle;
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::machine_version::{self, Unapplied};
 use agora_group_replica::membership::{AnotherPlace, MemberOptions, Peers, bootstrap_delay};
-use agora_group_replica::peer::{Handshake, Links, NodeId, Pacing, PeerService, Tcp};
+use agora_group_replica::peer::{Handshake, Lineage, Links, NodeId, Notes, Pacing, PeerService, Tcp};
 use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::snapshot::Sink;
 use agora_group_replica::status::Publisher;
@@ -120,6 +120,7 @@ pub fn start(
         why => log_failed(why),
     })?;
     AnotherPlace::check(&path, restore::member_of_disk(&durable), own_id)?;
+    let notes = Notes::new(Lineage::open(&log).map_err(|error| log_failed(error.into()))?);
     let stored_view = log.meta(STORED_VIEW);
     tracing::info!(
         incarnation = durable.incarnation.0,
@@ -151,13 +152,15 @@ pub fn start(
         version: kind.version.own,
         me: NodeId::new(own_id, disk.0),
         hooks: Box::new(hooks),
+        notes,
     };
     let links =
         Links::new(handshake, Arc::new(Tcp(options.peers.dialer)), options.peers.timing, stop.clone());
     let outbox = Outbox::new(links.clone(), own_id, &settings.faults);
-    let publisher = Publisher::new(links.clone(), path, sink.progress());
+    let publisher = Publisher::new(links.clone(), path, sink.progress(), replica.clock().clone());
     let (group, commands, queries) =
         replica.handle(options.calls_max, &publisher, |position| position::slot(position).0);
+    let group = group.with_controls(&publisher);
     let status = StatusReport::new(view.clone(), address_book.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);
     let fetcher = Fetcher { links: links.clone(), sink, applier: applier.clone(), events: events_in.clone() };
@@ -173,7 +176,13 @@ pub fn start(
     member.defer_bootstrap(clock.now().monotonic + bootstrap_delay(&options.members));
     let tracker = Tracker::new(view.clone(), stored_view, &member);
     let (queries, commands) = (Queries::new(queries), Commands::new(commands));
-    let inputs = Inputs { events, commands, queries, state_durable: state_sync.durable.clone() };
+    let inputs = Inputs {
+        events,
+        commands,
+        queries,
+        state_durable: state_sync.durable.clone(),
+        retention: group.retention().clone(),
+    };
     let inline =
         Inline { replica: replica.clone(), applied: applied.clone(), apply_lock, fatal: fatal.clone() };
     let sinks = Sinks { log, applier, readers, inline: Some(inline), outbox, snapshots, status, tracker };
@@ -181,12 +190,19 @@ pub fn start(
 
     let resizer =
         Resizer::new(group.clone(), view.clone(), address_book.clone(), links.clone(), events_in.clone());
-    let inbox = Inbox { events: events_in, donor: Arc::clone(&donor), resizer: Arc::new(resizer) };
+    let inbox = Inbox {
+        events: events_in,
+        donor: Arc::clone(&donor),
+        resizer: Arc::new(resizer),
+        alarms: group.alarms().clone(),
+    };
     let group = group.with_resize(Arc::<Resizer>::clone(&inbox.resizer));
     let service = PeerService::new(links.clone(), inbox);
     let (alarm, on_alarm) = (replica.alarm(), fatal.clone());
     let maintenance = maintenance::run(replica, group.clone(), own_id, stop.clone());
+    let (noted, wal) = (links.clone(), Arc::clone(&writer));
     let tasks = vec![
+        async move { noted.notes().store_lineage(&wal).await }.boxed(),
         alarm.raised().map(move |why| on_alarm.raise(why)).boxed(),
         maintenance.boxed(),
         fetcher.run(wanted).boxed(),

@@ -9,12 +9,37 @@ use agora_broadcast::{
     Body, Config, DiskId, Entry, Envelope, Epoch, Health, History, Incarnation, ListChange, MemberId,
     MemberList, Message, Opinion, Reason, Request, RequestId, RosterEntry, Seat, Sequence, Slot,
 };
+use agora_group_replica::lists::{List, MEMBERS_MAX, check_lists};
 use agora_proto::broadcast as pb;
+use bytes::Bytes;
 
 /// Exclusive bound of counters, slots and incarnations, which keeps arithmetic from overflowing.
 const NUMBER_LIMIT: u64 = 1 << 62;
 /// Requests per slot. They are run-length encoded, so the frame size does not bound their memory.
 const SLOT_REQUESTS_MAX: usize = 1 << 12;
+/// A frame has at most a few MiB of requests, in which the protocol counts 64 bytes for each request or entry, and 8
+/// for each command.
+const REQUESTS_MAX: usize = 1 << 16;
+const COMMANDS_MAX: usize = 1 << 19;
+/// Epochs that have slots in one log.
+const RUNS_MAX: usize = 1 << 19;
+
+/// Every list in a `Frame`.
+const LISTS: &[List] = &[
+    List::new("requests", &[18, 1], REQUESTS_MAX),
+    List::new("commands", &[18, 1, 4], COMMANDS_MAX),
+    List::new("request ids", &[19, 1, 3], SLOT_REQUESTS_MAX),
+    List::new("requests", &[19, 2], REQUESTS_MAX),
+    List::new("commands", &[19, 2, 4], COMMANDS_MAX),
+    List::new("entries", &[22, 3], REQUESTS_MAX),
+    List::new("requests", &[22, 3, 4], REQUESTS_MAX),
+    List::new("commands", &[22, 3, 4, 4], COMMANDS_MAX),
+    List::new("epochs", &[28, 3, 3], RUNS_MAX),
+    List::new("members", &[28, 5, 2], MEMBERS_MAX),
+    List::new("sequencers", &[29, 2], MEMBERS_MAX),
+    List::new("epochs", &[29, 3, 3], RUNS_MAX),
+    List::new("members", &[29, 4, 2], MEMBERS_MAX),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
@@ -46,6 +71,13 @@ pub(crate) fn encode(message: &Message) -> pb::Frame {
         sent,
         body: Some(body_to(&message.body)),
     }
+}
+
+/// Decodes a frame as a peer has sent it.
+pub(crate) fn read(payload: Bytes) -> std::result::Result<Message, String> {
+    check_lists(&payload, LISTS)?;
+    let frame = <pb::Frame as prost::Message>::decode(payload).map_err(|error| error.to_string())?;
+    decode(frame).map_err(|malformed| malformed.to_string())
 }
 
 pub(crate) fn decode(frame: pb::Frame) -> Result<Message> {

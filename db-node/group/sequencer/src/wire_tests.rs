@@ -278,3 +278,18 @@ fn a_sequence_that_claims_to_list_billions_of_requests_is_refused() {
     let sequence = pb::Sequence { epoch, slot: 1, requests: vec![run; 3], time_ms: 0, change: None };
     assert_eq!(super::sequence(sequence), Err(Malformed::OutOfRange("a sequence's length")));
 }
+
+#[path = "../../tests/support/schema.rs"]
+mod schema;
+
+#[test]
+fn every_list_in_the_schema_has_a_limit() {
+    schema::assert_limited("broadcast.Frame", &[], LISTS);
+    schema::assert_limited("broadcast.Handshake", &[], crate::handshake::LISTS);
+    schema::assert_limited("broadcast.HandshakeExtension", &[], crate::handshake::LISTS);
+    for without_lists in
+        ["broadcast.Call", "broadcast.ForwardedChange", "broadcast.FetchChunkReply", "peer.Packet"]
+    {
+        schema::assert_limited(without_lists, &[], &[]);
+    }
+}

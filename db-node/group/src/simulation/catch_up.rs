@@ -124,3 +124,44 @@ fn a_snapshot_takes_far_fewer_round_trips_than_it_has_chunks() {
         }
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn all_nodes_keep_the_log_for_an_absent_follower_while_they_have_a_budget() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let keepers = [leader, (leader + 1) % 3].map(|at| world.handle(at).unwrap());
+        keepers.iter().for_each(|keeper| keeper.retention().set_budget(1 << 20));
+        world.kill((leader + 2) % 3);
+        let lacked = keepers[0].status().last + 1;
+        for _ in 0..1150 {
+            write_within(&world, leader, TIMEOUT).await;
+        }
+        sleep(Duration::from_secs(40)).await;
+        assert!(keepers.iter().all(|keeper| keeper.status().first <= lacked), "{:?}", world.statuses());
+        keepers.iter().for_each(|keeper| keeper.retention().set_budget(0));
+        sleep(Duration::from_secs(2)).await;
+        assert!(keepers.iter().all(|keeper| keeper.status().first > lacked), "{:?}", world.statuses());
+    });
+}
+
+#[test]
+fn an_idle_group_purges_on_request_once_it_has_waited_for_an_absent_follower() {
+    const PATIENCE: Duration = Duration::from_secs(6);
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let (keepers, absent) =
+            ([leader, (leader + 1) % 3].map(|at| world.handle(at).unwrap()), (leader + 2) % 3);
+        world.kill(absent);
+        write_within(&world, leader, TIMEOUT).await;
+        sleep(Duration::from_secs(1)).await;
+        let end = keepers[0].status().last + 1;
+        keepers.iter().for_each(|keeper| keeper.purge_log(end, PATIENCE));
+        for first in [0, end] {
+            sleep(PATIENCE * 3 / 4).await;
+            assert_eq!(keepers.each_ref().map(|keeper| keeper.status().first), [first; 2]);
+        }
+        world.start(absent).await;
+        world.settle().await;
+    });
+}

@@ -20,6 +20,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 mod ack_checker;
+mod alarms;
 mod catch_up;
 mod disk_faults;
 mod disks;

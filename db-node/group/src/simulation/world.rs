@@ -149,7 +149,14 @@ impl World {
                 log.message_bytes = MESSAGE_BYTES;
             }
             let replica = Replica::over(kind, Arc::new(state)).unwrap();
-            Loaded { path: format!("the disk of member {at}"), disk, log, replica, scratch }
+            Loaded {
+                path: format!("the disk of member {at}"),
+                disk,
+                log,
+                replica,
+                scratch,
+                notes: Default::default(),
+            }
         };
         let loaded = executor::spawn_on(Some(at), load).await.unwrap();
         let dial = Arc::new(Endpoint { network: self.network.clone(), at });

@@ -5,6 +5,7 @@ use std::time::Duration;
 use agora_broadcast::Bounds;
 use agora_group::broadcast::LinkFaults;
 use agora_group::{GroupStatus, Protocol};
+use agora_proto::alarm::Kind;
 
 use super::group::{Group, Outcome};
 
@@ -100,4 +101,35 @@ async fn bootstrap_needs_all_members() {
         status.not_ready_because.as_ref().is_some_and(|why| why.contains("agora recover"))
     };
     group.until(2, "pointing to recovery", points_to_recovery).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_is_kept_for_an_absent_member_until_a_purge_and_then_a_sound_donor_sends_a_snapshot() {
+    let bounds = Bounds { keep_log_slots: 4, ..Bounds::default() };
+    let mut group = Group::start_with(3, LinkFaults::default(), bounds).await;
+    let [keeper, other] = [0, 1].map(|index| group.handle(index));
+    keeper.retention().set_budget(1 << 20);
+    group.stop(2).await;
+    for sum in 1..=20 {
+        assert_eq!(group.add(0, "a", 1).await, Outcome::Done(sum));
+    }
+    group.until(1, "purged", |status| status.first > 10).await;
+    assert_eq!(keeper.status().first, 1);
+    keeper.purge_log(20, Duration::ZERO);
+    group.until(0, "purged", |status| status.first == 21).await;
+
+    keeper.alarms().set(Kind::Damaged, Some("why".into()));
+    other.alarms().set(Kind::Damaged, Some("why".into()));
+    group.restart(2).await;
+    group
+        .until(2, "in need of a snapshot", |status| {
+            status.not_ready_because.as_ref().is_some_and(|why| why.contains("fetching a snapshot"))
+        })
+        .await;
+    for _ in 0..20 {
+        let _ = keeper.execute_no_op().await;
+    }
+    assert_eq!(group.handle(2).status().applied, 0);
+    other.alarms().set(Kind::Damaged, None);
+    assert_eq!(group.value(2, "a").await, 20);
 }

@@ -243,3 +243,30 @@ async fn a_member_without_turns_forwards_a_request() {
     complete(&group, 0, removal(&group, 0)).await;
     assert_members(&group, 1, &[1, 2, 3]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_bootstrapped_from_a_stale_file_stops_serving_once_its_group_calls() {
+    let mut group = Group::start(1).await;
+    let stale = group.members.clone();
+    for _ in 0..2 {
+        let new = group.start_new().await;
+        add_member(&group, 0, new).await;
+    }
+    assert_eq!(group.add(1, "a", 1).await, Outcome::Done(1));
+    for index in 0..3 {
+        group.stop(index).await;
+    }
+    group.delete(0);
+    group.restart_with_members(0, &stale).await;
+    assert_eq!(group.add(0, "a", 7).await, Outcome::Done(7));
+    group.restart(1).await;
+    group.restart(2).await;
+    group.until(0, "known as a stray", says("another group has it as a member")).await;
+    assert!(matches!(group.handle(0).query("a".into()).await, Err(Failure::Unavailable(_))));
+    assert_eq!(group.add(2, "a", 1).await, Outcome::Done(2));
+
+    group.stop(0).await;
+    group.delete(0);
+    group.restart(0).await;
+    assert_eq!(group.value(0, "a").await, 2);
+}

@@ -10,7 +10,7 @@ use imbl::OrdMap;
 
 use super::store::{History, HistoryView, Order};
 use crate::changes::{Changes, HistoryPart};
-use crate::record::{Record, TableId};
+use crate::record::{KEY_BYTES_MAX, Record, TableId};
 
 /// Memory of a buffered row besides its bytes.
 const ROW_OVERHEAD_BYTES: usize = 120;
@@ -63,7 +63,7 @@ impl HistoryRows {
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
         match self.buffer.get(&Key::from(key)) {
             Some(buffered) => buffered.as_deref().map(Bytes::copy_from_slice),
-            None => self.stored.as_ref()?.get(key),
+            None => self.stored.as_ref().filter(|_| key.len() <= KEY_BYTES_MAX)?.get(key),
         }
     }
 

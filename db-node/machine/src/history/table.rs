@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::rows::HistoryRows;
 use super::store::{History, Order};
 use crate::changes::Changes;
-use crate::record::{CorruptRecord, Record, TableId, decode, decode_key, encode, encode_key};
+use crate::record::{CorruptRecord, KEY_BYTES_MAX, Record, TableId, decode, decode_key, encode, encode_key};
 
 /// A map in the order of its encoded keys, which is that of integers, byte arrays and their tuples. It clones in
 /// constant time. Reads may wait for the disk, and writes never do.
@@ -88,6 +88,10 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> HistoryTa
     /// # Errors
     /// The record is malformed.
     pub fn decode(record: &Record) -> Result<(K, V), CorruptRecord> {
+        if record.key.len() > KEY_BYTES_MAX {
+            let why = format!("its key has {} bytes, and the limit is {KEY_BYTES_MAX}", record.key.len());
+            return Err(CorruptRecord { key: record.key[..1].into(), why });
+        }
         Ok((decode_key(record)?, decode(&record.value).map_err(|why| record.corrupt(why))?))
     }
 

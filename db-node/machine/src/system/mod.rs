@@ -1,4 +1,4 @@
-//! The system tables that each database keeps beside its own: cluster settings and deduplication.
+//! The system tables that each database keeps beside its own: cluster settings, the shop's identity and deduplication.
 //!
 //! They stay empty until the first control entry, so a log without one replays as it always did.
 
@@ -6,6 +6,7 @@ mod call;
 pub(crate) mod cluster;
 mod sessions;
 mod shares;
+pub(crate) mod shop;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::ANSWER_KEPT;
+use agora_proto::shop::{State as ShopState, change};
 use agora_proto::system::{Control, Header, Report, Sequence, control};
 use agora_sabotage::Promise;
 use bytes::Bytes;
@@ -37,6 +39,7 @@ const HORIZON: TableId = TableId(243);
 const USAGE: TableId = TableId(244);
 const SKIPPED: TableId = TableId(245);
 const USER_SESSIONS: TableId = TableId(246);
+const SHOP: TableId = TableId(247);
 
 /// Starts a control entry. No protobuf message starts with 0, so `check` refuses it from clients.
 const CONTROL: &[u8] = b"\0control";
@@ -93,6 +96,10 @@ pub struct System {
     skipped_ms: Table<(), u64>,
     sessions: Sessions,
     usage: HourlyUsage,
+    /// In protobuf, so that it can gain fields.
+    shop_row: Table<(), Vec<u8>>,
+    /// That row, decoded.
+    shop: Arc<ShopState>,
 }
 
 impl Default for System {
@@ -104,6 +111,8 @@ impl Default for System {
             skipped_ms: Table::new(SKIPPED),
             sessions: Sessions::new(SESSIONS, USER_SESSIONS, HORIZON),
             usage: HourlyUsage::new(USAGE),
+            shop_row: Table::new(SHOP),
+            shop: Arc::default(),
         }
     }
 }
@@ -122,19 +131,67 @@ impl System {
             }
             self.time.insert((), now.0);
         }
-        let Some(control) = control else { return false };
+        let Some(control) = control else { return self.apply_to_shop(command) };
+        let was_first = self.cluster.version == FIRST_CLUSTER_VERSION && self.cluster.id_floor == 0;
+        let mut shop = ShopState::clone(&self.shop);
         let cluster = Arc::make_mut(&mut self.cluster);
         match control {
-            control::Body::Report(report) => cluster.record(&report),
+            control::Body::Report(report) => {
+                cluster.record(&report);
+                shop.is_new |= was_first && cluster.version >= cluster::IDENTITY && highest_id() == 0;
+            }
             control::Body::IdFloor(floor) => {
                 cluster.id_floor = floor.max(cluster.id_floor.max(highest_id()).saturating_add(ID_GAP));
                 (cluster.members, cluster.members_since) = Default::default();
+                shop.is_outdated = false;
             }
         }
         let unsupported = cluster.unsupported();
         assert!(unsupported.is_none(), "{}", unsupported.unwrap_or_default());
         self.cluster_row.insert((), cluster.clone());
+        self.update_shop(|state| *state = shop);
         true
+    }
+
+    /// Returns true if the entry is a change of the shop's record.
+    fn apply_to_shop(&mut self, command: &[u8]) -> bool {
+        let has_identity = self.cluster.version >= cluster::IDENTITY;
+        let Some(change) =
+            shop::parse(command).filter(|it| has_identity || it.kind() == change::Kind::Restore)
+        else {
+            // The no-op of a health check starts with 0, and is no write.
+            if has_identity
+                && !self.shop.has_new_writes
+                && self.shop.record.is_some()
+                && !command.starts_with(&[0])
+            {
+                self.update_shop(|shop| shop.has_new_writes = true);
+            }
+            return false;
+        };
+        let mut id_floor = self.cluster.id_floor;
+        self.update_shop(|state| shop::change_shop(state, &mut id_floor, &change));
+        if id_floor != self.cluster.id_floor {
+            Arc::make_mut(&mut self.cluster).id_floor = id_floor;
+            self.cluster_row.insert((), ClusterState::clone(&self.cluster));
+        }
+        true
+    }
+
+    /// Writes no row unless something changes, because a build without identities can't load one.
+    fn update_shop(&mut self, update: impl FnOnce(&mut ShopState)) {
+        let mut shop = ShopState::clone(&self.shop);
+        update(&mut shop);
+        if shop != *self.shop {
+            self.shop_row.insert((), shop.encode_to_vec());
+            self.shop = Arc::new(shop);
+        }
+    }
+
+    /// What the group knows about its shop.
+    #[doc(hidden)]
+    pub fn shop(&self) -> &Arc<ShopState> {
+        &self.shop
     }
 
     /// The group's settings.
@@ -317,6 +374,7 @@ impl System {
         self.usage.rows.take_changes(changes);
         self.skipped_ms.take_changes(changes);
         self.sessions.user_rows.take_changes(changes);
+        self.shop_row.take_changes(changes);
     }
 
     /// All records in key order.
@@ -329,11 +387,12 @@ impl System {
             .chain(self.usage.rows.records())
             .chain(self.skipped_ms.records())
             .chain(self.sessions.user_rows.records())
+            .chain(self.shop_row.records())
     }
 
     /// Whether `table` is a system table.
     pub fn owns(table: TableId) -> bool {
-        (CLUSTER..=USER_SESSIONS).contains(&table)
+        (CLUSTER..=SHOP).contains(&table)
     }
 
     /// Loads a record. [`System::index`] must follow the last one.
@@ -353,6 +412,12 @@ impl System {
             USAGE => self.usage.rows.load(record),
             SKIPPED => self.skipped_ms.load(record),
             USER_SESSIONS => self.sessions.user_rows.load(record),
+            SHOP => {
+                self.shop_row.load(record)?;
+                let shop = ShopState::decode(self.shop_row.get(&()).map_or(&[][..], Vec::as_slice));
+                self.shop = Arc::new(shop.map_err(|error| record.corrupt(error.to_string()))?);
+                Ok(())
+            }
             _ => Err(record.corrupt("not a system table")),
         }
     }

@@ -320,6 +320,7 @@ impl ClusterConfig {
                 return invalid(format!("\"{other}\" and \"{name}\" have the same address {address}"));
             }
         }
+        self.history.validate().map_err(ClusterFileError::Invalid)?;
         let share = |name: &str, value: f64, max: f64| {
             if (0.0..=max).contains(&value) {
                 Ok(())

@@ -132,12 +132,34 @@ impl Default for Log {
     }
 }
 
-/// The database nodes' history store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+/// The database nodes' stored data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct History {
     /// The size of each node's block cache, if not the store's default.
     pub cache_mebibytes: Option<u32>,
+    /// The time between a node's passes over its files.
+    pub scrub_interval_s: u32,
+}
+
+/// A longer interval would keep erased data for over two days.
+const SCRUB_INTERVAL_MAX_S: u32 = 86_400;
+
+impl Default for History {
+    fn default() -> Self {
+        History { cache_mebibytes: None, scrub_interval_s: SCRUB_INTERVAL_MAX_S }
+    }
+}
+
+impl History {
+    pub(super) fn validate(&self) -> Result<(), String> {
+        match self.scrub_interval_s {
+            1..=SCRUB_INTERVAL_MAX_S => Ok(()),
+            value => Err(format!(
+                "`scrub_interval_s` under [history] is {value}, but must be from 1 to {SCRUB_INTERVAL_MAX_S}"
+            )),
+        }
+    }
 }
 
 const DEFAULT_HEARTBEAT_MS: u64 = 50;
@@ -173,6 +195,13 @@ impl Timing {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scrub_runs_at_least_daily() {
+        let is_valid = |text| toml::from_str::<History>(text).unwrap().validate().is_ok();
+        assert!(is_valid("cache_mebibytes = 7") && is_valid("scrub_interval_s = 1"));
+        assert!(!is_valid("scrub_interval_s = 0") && !is_valid("scrub_interval_s = 86401"));
+    }
 
     #[test]
     fn a_failure_timeout_spans_three_heartbeats_and_all_values_are_bounded() {

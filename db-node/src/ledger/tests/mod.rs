@@ -1,5 +1,6 @@
 //! Migration of the ledger's earlier formats, with directory images as its input.
 
+mod bounds;
 mod corruption;
 mod migration;
 

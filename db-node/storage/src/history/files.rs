@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::reader::READ;
 use crate::error::StorageError;
 use crate::state::StateStore;
 use crate::sync::sync_directory;
+use crate::uncached;
 
 const PREFIX: &str = "history-";
 
@@ -29,7 +31,7 @@ fn all(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(entries(directory)?.into_iter().filter(is_store).collect())
 }
 
-fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
 }
 
@@ -41,39 +43,53 @@ pub(super) fn remove_all_but(directory: &Path, current: &Path) -> Result<(), Sto
 /// Checks what fjall does not. It creates a missing database, reads a manifest without verifying it, and without
 /// a journal file restarts its sequence numbers, which hides all rows.
 pub(super) fn verify(directory: &Path, path: &Path) -> Result<(), StorageError> {
-    let verify = || {
-        fs::metadata(path.join("version"))?;
-        if !entries(path)?.iter().any(|file| file.extension().is_some_and(|extension| extension == "jnl")) {
-            return Err(io::ErrorKind::NotFound.into());
-        }
-        for keyspace in entries(&path.join("keyspaces"))? {
-            // Without this file, a keyspace was still being created. If it was not, its mark will be missed.
-            let current = match fs::read(keyspace.join("current")) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                current => current?,
-            };
-            let (number, rest) = current.split_first_chunk().ok_or(io::ErrorKind::InvalidData)?;
-            let manifest = fs::read(keyspace.join(format!("v{}", u64::from_le_bytes(*number))))?;
-            if rest.first_chunk() != Some(&xxh3_128(&manifest).to_le_bytes()) {
-                return Err(io::ErrorKind::InvalidData.into());
-            }
-        }
-        Ok(())
-    };
-    verify().map_err(|error: io::Error| match error.kind() {
+    verify_manifests(path).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
             StorageError::corrupt(directory, "its history store is missing or incomplete")
         }
+        _ => manifest_failed(directory, error),
+    })
+}
+
+pub(super) fn verify_manifests(path: &Path) -> io::Result<()> {
+    fs::metadata(path.join("version"))?;
+    if !entries(path)?.iter().any(|file| file.extension().is_some_and(|extension| extension == "jnl")) {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    for keyspace in entries(&path.join("keyspaces"))? {
+        // Without this file, a keyspace was still being created. If it was not, its mark will be missed.
+        let current = match uncached::read(&keyspace.join("current")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            current => current?,
+        };
+        let (number, rest) = current.split_first_chunk().ok_or(io::ErrorKind::InvalidData)?;
+        let manifest = uncached::read(&keyspace.join(format!("v{}", u64::from_le_bytes(*number))))?;
+        if rest.first_chunk() != Some(&xxh3_128(&manifest).to_le_bytes()) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn manifest_failed(directory: &Path, error: io::Error) -> StorageError {
+    match error.kind() {
         io::ErrorKind::InvalidData => {
             StorageError::corrupt(directory, "a manifest of its history store does not match its checksum")
         }
-        _ => StorageError::io(directory, "open the history store")(error),
-    })
+        _ => StorageError::io(directory, READ)(error),
+    }
 }
 
 /// The space that all history stores in a directory occupy. Tolerates concurrent deletion.
 pub(crate) fn history_bytes(directory: &Path) -> u64 {
     all(directory).unwrap_or_default().iter().map(|path| bytes(path)).sum()
+}
+
+/// The number of table files of all history stores in a directory.
+pub(super) fn table_files(directory: &Path) -> u64 {
+    let list = |path: PathBuf| entries(&path).unwrap_or_default();
+    let keyspaces = all(directory).unwrap_or_default().into_iter().flat_map(|it| list(it.join("keyspaces")));
+    keyspaces.map(|it| list(it.join("tables")).len() as u64).sum()
 }
 
 fn bytes(path: &Path) -> u64 {

@@ -7,17 +7,21 @@
 mod engine;
 mod files;
 mod reader;
+mod space;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use crate::condition::Condition;
 use crate::error::StorageError;
 use crate::lock::DirectoryLock;
 use crate::state::StateStore;
+use crate::uncached::Pace;
 use engine::Engine;
 pub use files::copy_histories;
 pub(crate) use files::history_bytes;
@@ -30,8 +34,8 @@ const BUFFER_BYTES_MIN: u64 = 16 << 10;
 /// A history store. It has no files before its first write, and dropping it deletes them unless it is
 /// [kept](HistoryDb::keep). Writes must not be concurrent.
 pub struct HistoryDb {
-    /// The data directory.
-    directory: PathBuf,
+    /// That of the data directory.
+    condition: Arc<Condition>,
     id: u64,
     cache_bytes: u64,
     engine: OnceLock<Engine>,
@@ -49,12 +53,20 @@ impl HistoryDb {
     /// A new, empty store in any directory.
     pub fn temporary(directory: &Path, cache_bytes: u64) -> HistoryDb {
         let (id, (engine, is_kept)) = (uuid::Uuid::new_v4().as_u64_pair().1, Default::default());
-        HistoryDb { directory: directory.into(), id, cache_bytes, engine, is_kept, _lock: None }
+        HistoryDb {
+            condition: Condition::temporary(directory).into(),
+            id,
+            cache_bytes,
+            engine,
+            is_kept,
+            _lock: None,
+        }
     }
 
     /// A new, empty store beside a state store.
     pub fn create(state: &StateStore) -> HistoryDb {
         let mut db = HistoryDb::temporary(&state.lock().path, state.history_cache_bytes());
+        db.condition = Arc::clone(&state.lock().condition);
         db._lock = Some(Arc::clone(state.lock()));
         db
     }
@@ -69,10 +81,10 @@ impl HistoryDb {
         if let Some(id) = id {
             db.keep(true);
             db.id = id;
-            files::verify(&db.directory, &db.path())?;
-            db.engine = Engine::open(&db.directory, &db.path(), db.cache_bytes)?.into();
+            files::verify(&db.condition.path, &db.path())?;
+            db.engine = db.open_engine()?.into();
         }
-        files::remove_all_but(&db.directory, &db.path())?;
+        files::remove_all_but(&db.condition.path, &db.path())?;
         Ok(db)
     }
 
@@ -107,16 +119,29 @@ impl HistoryDb {
         rows: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
         mark: u64,
     ) -> Result<(), StorageError> {
-        agora_sabotage::room().map_err(StorageError::io(&self.directory, "write the history store"))?;
-        let engine = match self.engine.get() {
-            Some(engine) => engine,
-            None => {
-                files::create(&self.directory, &self.path())?;
-                let created = Engine::open(&self.directory, &self.path(), self.cache_bytes)?;
-                self.engine.get_or_init(|| created)
-            }
-        };
-        engine.write(table, rows, mark)
+        agora_sabotage::room().map_err(StorageError::io(&self.condition.path, "write the history store"))?;
+        if self.engine.get().is_none() {
+            self.condition.ensure_in_place()?;
+            let created = files::create(&self.condition.path, &self.path()).and_then(|()| self.open_engine());
+            let created = created.inspect_err(|error| self.condition.note(error))?;
+            self.engine.get_or_init(|| created);
+        }
+        self.with_files(|engine| engine.write(table, rows, mark))
+    }
+
+    fn open_engine(&self) -> Result<Engine, StorageError> {
+        Engine::open(Arc::clone(&self.condition), self.path(), self.cache_bytes)
+    }
+
+    /// Runs work that finds files by their paths, if the store has any.
+    fn with_files<T: Default>(
+        &self,
+        work: impl FnOnce(&Engine) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let Some(engine) = self.engine.get() else { return Ok(T::default()) };
+        self.condition.require(&engine.path.join("keyspaces"));
+        self.condition.ensure_in_place()?;
+        work(engine).inspect_err(|error| self.condition.note(error))
     }
 
     /// A table as it is now, if it was ever written. Drop it before the store. While it lives, the files that
@@ -136,11 +161,41 @@ impl HistoryDb {
     /// # Errors
     /// The disk failed, or a table is corrupt, now or during an earlier compaction.
     pub fn reclaim(&self) -> Result<bool, StorageError> {
-        self.engine.get().map_or(Ok(false), Engine::reclaim)
+        self.with_files(Engine::reclaim)
+    }
+
+    /// Whether a snapshot is older than the latest write or compaction, and so may hold replaced files.
+    #[doc(hidden)]
+    pub fn has_stale_snapshots(&self) -> bool {
+        self.engine.get().is_some_and(Engine::has_stale_snapshots)
+    }
+
+    /// Deletes the replaced files that no snapshot holds.
+    #[doc(hidden)]
+    pub fn release(&self) -> Result<(), StorageError> {
+        self.with_files(Engine::release)
+    }
+
+    /// Reads all files from the disk, and verifies them.
+    #[doc(hidden)]
+    pub fn verify(&self, pace: Pace<'_>) -> Result<(), StorageError> {
+        self.with_files(|engine| engine.verify(pace))
+    }
+
+    /// Rids the files of the rows that were removed from a table. It waits for the open snapshots to be dropped.
+    #[doc(hidden)]
+    pub fn erase(&self, table: u8, pace: Pace<'_>) -> Result<(), StorageError> {
+        self.with_files(|engine| engine.erase(table, pace))
+    }
+
+    /// Estimates the uncompressed size of the tables up to `last_table`, without I/O.
+    #[doc(hidden)]
+    pub fn row_bytes(&self, last_table: u8) -> u64 {
+        self.engine.get().map_or(0, |engine| engine.row_bytes(last_table))
     }
 
     fn path(&self) -> PathBuf {
-        files::path(&self.directory, self.id)
+        files::path(&self.condition.path, self.id)
     }
 }
 
@@ -148,8 +203,7 @@ impl Drop for HistoryDb {
     fn drop(&mut self) {
         drop(self.engine.take());
         if !*self.is_kept.get_mut() {
-            // On failure the next start deletes it.
-            let _ = std::fs::remove_dir_all(self.path());
+            self.condition.discard(&self.path());
         }
     }
 }

@@ -1,19 +1,20 @@
 //! Reads of the history store.
 
-use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fjall::{Keyspace, Readable, Snapshot};
 
+use crate::condition::Condition;
 use crate::error::StorageError;
 
-const READ: &str = "read the history store";
+pub(super) const READ: &str = "read the history store";
 
 /// Reads one table, at one time or as it is. Every block that it reads from disk is verified against its checksum.
 pub struct HistoryReader {
-    pub(super) directory: PathBuf,
+    pub(super) condition: Arc<Condition>,
     pub(super) keyspace: Keyspace,
-    pub(super) snapshot: Option<Snapshot>,
+    pub(super) snapshot: Option<Arc<Snapshot>>,
 }
 
 impl std::fmt::Debug for HistoryReader {
@@ -54,6 +55,8 @@ impl HistoryReader {
     }
 
     fn failed(&self, error: fjall::Error) -> StorageError {
-        StorageError::history(&self.directory, READ)(error)
+        let error = StorageError::history(&self.condition.path, READ)(error);
+        self.condition.note(&error);
+        error
     }
 }

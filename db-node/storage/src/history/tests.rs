@@ -145,3 +145,42 @@ fn the_space_of_an_expired_queue_is_reclaimed() {
     assert!(history_bytes(root.path()) < 1 << 20, "{}", history_bytes(root.path()));
     assert_eq!(rows(&after).unwrap().len(), 100);
 }
+
+#[test]
+fn a_store_keeps_all_its_files_open_only_if_they_are_far_below_the_limit() {
+    let cases = [(1024, 0), (16_384, 2047), (16_384, 2048), (u64::MAX, 1 << 20)];
+    assert_eq!(
+        cases.map(|(limit, files)| engine::open_files_max(limit, files)),
+        [Some(128), None, Some(128), None]
+    );
+}
+
+#[test]
+fn erasing_rewrites_only_the_named_table() {
+    let root = tempfile::tempdir().unwrap();
+    let db = HistoryDb::create(&state(root.path()));
+    write(&db, 0..200, 1, 64);
+    write(&db, 0..1, 2, 0);
+    db.write(TABLE + 1, &mut std::iter::empty(), 2).unwrap();
+    let before = files::table_files(root.path());
+    for (table, left) in [(TABLE + 1, before), (TABLE, before - 1)] {
+        db.erase(table, &mut || true).unwrap();
+        assert_eq!(files::table_files(root.path()), left);
+    }
+}
+
+#[test]
+fn a_failed_rewrite_is_not_repeated() {
+    let root = tempfile::tempdir().unwrap();
+    let db = HistoryDb::create(&state(root.path()));
+    write(&db, 0..2000, 1, 64);
+    let file = files(&db.path().join("keyspaces/1/tables")).remove(0);
+    write(&db, 0..1, 2, 0);
+    let mut bytes = fs::read(&file).unwrap();
+    bytes[60_000] ^= 1;
+    fs::write(file, bytes).unwrap();
+    assert!(db.erase(TABLE, &mut || true).unwrap_err().damage().is_some());
+    let before = files::table_files(root.path());
+    assert!(db.erase(TABLE, &mut || true).unwrap_err().to_string().contains("restart the node"));
+    assert_eq!(files::table_files(root.path()), before);
+}

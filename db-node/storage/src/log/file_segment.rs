@@ -11,10 +11,11 @@ use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, ignore_not_found};
+use super::segment::{Address, Contents, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::error::StorageError;
 use crate::large_file::LargeFile;
 use crate::sync::{sync_data, sync_directory};
+use crate::uncached::{self, Pace};
 
 /// The file grows by this much when less than half of it is left, so that regular syncs make the new length
 /// durable in time.
@@ -80,12 +81,15 @@ impl FileSegment {
 }
 
 impl Segment for FileSegment {
-    fn number(&self) -> u64 {
-        self.address.number
+    fn address(&self) -> &Address {
+        &self.address
     }
 
-    fn medium(&self) -> Medium {
-        Medium::Files
+    fn reread(&self, pace: Pace<'_>) -> Result<Vec<u8>, StorageError> {
+        let mut bytes = Vec::new();
+        uncached::copy(&self.address.path(), &mut bytes, pace)
+            .map_err(self.address.failed("read the log"))?;
+        Ok(bytes)
     }
 
     fn contents(&self) -> Result<Contents, StorageError> {
@@ -141,7 +145,12 @@ impl Segment for FileSegment {
 
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, offset).map_err(self.address.failed("read the log"))?;
+        self.file.read_exact_at(&mut bytes, offset).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                StorageError::corrupt(&self.address.data_dir, "its log is truncated")
+            }
+            _ => self.address.failed("read the log")(error),
+        })?;
         Ok(bytes)
     }
 

@@ -51,6 +51,16 @@ impl Index {
         self.locations.front().map(|location| location.segment)
     }
 
+    /// The offset of a segment's last entry, or 0.
+    pub(super) fn last_offset_in(&self, segment: u64) -> u64 {
+        let end = self.locations.partition_point(|location| location.segment <= segment);
+        self.locations
+            .range(..end)
+            .next_back()
+            .filter(|last| last.segment == segment)
+            .map_or(0, |last| last.offset)
+    }
+
     /// Encodes the bounds and metadata, for a segment's first frame.
     pub(super) fn put_summary(&self, payload: &mut Vec<u8>) {
         ops::put_summary(payload, self.purged, self.first().zip(self.last()));

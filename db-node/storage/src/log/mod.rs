@@ -11,6 +11,7 @@ mod high_water;
 mod index;
 mod ops;
 mod recover;
+mod scrub;
 mod segment;
 mod sled_segment;
 
@@ -122,10 +123,7 @@ impl Log {
         self.check_disk(&segments)?;
         let mut frame = self.encode(&segments.index, &batch)?;
         if segments.active.is_full(segments.end) || segments.active.medium() != self.inner.medium {
-            let rolled = self.roll(&mut segments);
-            // Once a partial new segment exists, the previous one must take no more frames.
-            segments.failed |= rolled.is_err();
-            rolled?;
+            self.roll(&mut segments)?;
         }
         self.reserve(&mut segments, frame.len())?;
         let (number, end) = (segments.active.number(), segments.end);
@@ -188,8 +186,15 @@ impl Log {
         if segments.active.grow_for(end)? { Ok(()) } else { self.sync_active(segments) }
     }
 
-    /// Syncs and ends the active segment, and starts the next.
+    /// Syncs and ends the active segment, and starts the next. In a deleted directory, the active one grows instead.
     fn roll(&self, segments: &mut Segments) -> Result<(), StorageError> {
+        let rolled = self.inner.lock.condition.unless_deleted(|| self.switch_segment(segments));
+        // Once a partial new segment exists, the previous one must take no more frames.
+        segments.failed |= rolled.is_err();
+        rolled
+    }
+
+    fn switch_segment(&self, segments: &mut Segments) -> Result<(), StorageError> {
         self.reserve(segments, 0)?;
         self.sync_active(segments)?;
         let number = segments.active.number() + 1;
@@ -205,7 +210,8 @@ impl Log {
 
     /// Deletes fully purged segments, oldest first, so that an interruption leaves no gap. Blocks no other
     /// caller, except for one sync in sled.
-    fn remove_purged(&self) -> Result<(), StorageError> {
+    #[doc(hidden)]
+    pub fn remove_purged(&self) -> Result<(), StorageError> {
         let _removing = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
         let segments = self.segments();
         let needed =
@@ -220,7 +226,7 @@ impl Log {
         let outcome = active.sync_concurrently(end);
         self.synced(&mut self.segments(), active.number(), end, outcome)?;
         for segment in purged {
-            segment.remove()?;
+            self.inner.lock.condition.unless_deleted(|| segment.remove())?;
             self.segments().all.remove(&segment.number());
         }
         Ok(())
@@ -303,13 +309,14 @@ impl Log {
         range: impl RangeBounds<u64>,
         max_bytes: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, StorageError> {
+        let note = |error: &StorageError| self.inner.lock.condition.note_damage(error);
         let mut entries: Vec<(u64, Vec<u8>)> = Vec::new();
         // Holding the segments keeps them readable during a concurrent purge.
         for (position, location, segment) in self.locations(&range, max_bytes) {
-            let bytes = segment.read(location.offset, location.length as usize)?;
+            let bytes = segment.read(location.offset, location.length as usize).inspect_err(note)?;
             if crc32fast::hash(&bytes) != location.checksum {
                 let what = format!("the entry at log position {position} does not match its checksum");
-                return Err(self.corrupt(&what));
+                return Err(self.corrupt(&what)).inspect_err(note);
             }
             entries.push((position, bytes));
         }
@@ -358,6 +365,12 @@ impl Log {
     /// Bytes on disk.
     pub fn disk_bytes(&self) -> u64 {
         self.segments().all.values().map(|segment| segment.disk_bytes()).sum()
+    }
+
+    /// Notices if the active segment was deleted.
+    pub(crate) fn require_files(&self) {
+        let segments = self.segments();
+        self.inner.lock.condition.require(&segments.active.address().path());
     }
 
     fn segments(&self) -> MutexGuard<'_, Segments> {

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
+use crate::uncached::Pace;
 
 /// A segment takes no more frames once it has this many bytes.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
@@ -21,11 +22,18 @@ pub enum Medium {
 
 /// Frames addressed by offset. Only syncs and reads may run concurrently with other calls.
 pub(super) trait Segment: Debug + Send + Sync {
+    fn address(&self) -> &Address;
     /// The segment's sequence number, starting at 1.
-    fn number(&self) -> u64;
-    fn medium(&self) -> Medium;
+    fn number(&self) -> u64 {
+        self.address().number
+    }
+    fn medium(&self) -> Medium {
+        self.address().medium
+    }
     /// Reads the whole segment, for recovery.
     fn contents(&self) -> Result<Contents, StorageError>;
+    /// The frames of a complete segment, as the disk holds them.
+    fn reread(&self, pace: Pace<'_>) -> Result<Vec<u8>, StorageError>;
     /// Erases everything after `end` and makes the rest durable. Bytes before `durable` already are.
     fn resume(&self, durable: u64, end: u64) -> Result<(), StorageError>;
 

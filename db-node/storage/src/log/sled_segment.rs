@@ -10,11 +10,12 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::segment::{Address, Contents, Medium, SEGMENT_BYTES, Segment, ignore_not_found};
+use super::segment::{Address, Contents, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::database::{Database, LOG, PIECE_BYTES};
 use crate::error::StorageError;
 use crate::sync::{sync_all, sync_data, sync_directory};
 use crate::sync_window::Write;
+use crate::uncached::{self, Pace};
 
 const WATERMARK: &str = "durable";
 const NEW_WATERMARK: &str = "durable.new";
@@ -157,12 +158,18 @@ impl SledSegment {
 }
 
 impl Segment for SledSegment {
-    fn number(&self) -> u64 {
-        self.address.number
+    fn address(&self) -> &Address {
+        &self.address
     }
 
-    fn medium(&self) -> Medium {
-        Medium::Sled
+    fn reread(&self, pace: Pace<'_>) -> Result<Vec<u8>, StorageError> {
+        // A sync that began before the segment was complete may still be writing the watermark.
+        let watermark = self.watermark();
+        uncached::evict(&watermark.file);
+        Watermark::open(&self.address)?;
+        drop(watermark);
+        self.database.verify(&self.address.path(), pace)?;
+        self.pieces(0, u64::MAX)
     }
 
     fn contents(&self) -> Result<Contents, StorageError> {

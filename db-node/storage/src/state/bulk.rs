@@ -29,6 +29,10 @@ impl Bulk {
         Ok(Bulk(LargeFile(file)))
     }
 
+    pub(super) fn evict(&self) {
+        crate::uncached::evict(&self.0);
+    }
+
     pub(super) fn bytes(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }

@@ -80,6 +80,17 @@ fn part_path(generation: &Path, index: usize) -> PathBuf {
     generation.join(format!("{MANIFEST}-{index}"))
 }
 
+/// Reads a generation's manifest from the disk.
+pub(super) fn verify_manifest(generation: &Path, directory: &Path) -> Result<(), StorageError> {
+    let failed = StorageError::io(directory, "read the state");
+    let manifest = Part::open(&generation.join(MANIFEST)).map_err(&failed)?;
+    manifest.evict();
+    if manifest.has(SINGLE_FILE_MAGIC).map_err(failed)? {
+        return Ok(());
+    }
+    manifest.blocks(MANIFEST_MAGIC, directory).try_for_each(|block| block.map(drop))
+}
+
 impl Checkpoint {
     /// `None` if the generation has no manifest.
     pub(super) fn open(generation: &Path, directory: &Path) -> Result<Option<Checkpoint>, StorageError> {

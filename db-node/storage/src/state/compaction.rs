@@ -5,6 +5,7 @@
 
 use std::iter::empty;
 use std::path::Path;
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use super::block::{Block, Cursor};
@@ -13,8 +14,9 @@ use super::failpoints::Step;
 use super::journal::{Changes, Journal};
 use super::merge::merged;
 use super::staged::StagedState;
-use super::{StateStore, free_space};
+use super::{StateStore, free_space, generation};
 use crate::error::StorageError;
+use crate::uncached::Pace;
 
 /// Less overhead than this never triggers compaction.
 const FLOOR_BYTES: u64 = 48 << 20;
@@ -22,9 +24,6 @@ const FLOOR_BYTES: u64 = 48 << 20;
 const CEILING_BYTES: u64 = 1 << 30;
 /// The interval between cancellation checks.
 const POLL_BYTES: u64 = 1 << 20;
-/// One in this many reused parts, in rotation, is verified from the disk. The rest may be verified from the
-/// page cache.
-const PARTS_PER_SCRUB: u64 = 8;
 
 /// A state's sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +77,14 @@ pub enum Compaction {
     Overtaken,
 }
 
+/// What happens to the old journal before it is deleted.
+#[derive(Clone, Copy)]
+pub(super) enum Retired {
+    Ignore,
+    /// Its files can be verified only now that they take no more writes.
+    Verify,
+}
+
 impl StateStore {
     /// Whether [`StateStore::compact`] is due.
     ///
@@ -109,7 +116,7 @@ impl StateStore {
         }
         let (mut live, mut polled_at) = (0, 0);
         for block in generation.blocks(&self.inner.lock.path) {
-            live += block?.bytes();
+            live += block.inspect_err(|error| self.inner.lock.condition.note_damage(error))?.bytes();
             if live >= polled_at + POLL_BYTES {
                 polled_at = live;
                 if !should_continue() {
@@ -133,11 +140,21 @@ impl StateStore {
     }
 
     /// Writes a new checkpoint while commits continue. Blocks. Polls `should_continue`, which may sleep to throttle
-    /// it or return false to cancel it. Calls must not overlap.
+    /// it or return false to cancel it.
     ///
     /// # Errors
     /// The disk failed or is too full. The old state remains.
     pub fn compact(&self, should_continue: &mut dyn FnMut() -> bool) -> Result<Compaction, StorageError> {
+        self.compact_and(Retired::Ignore, should_continue)
+            .inspect_err(|error| self.inner.lock.condition.note_damage(error))
+    }
+
+    pub(super) fn compact_and(
+        &self,
+        retired: Retired,
+        should_continue: Pace<'_>,
+    ) -> Result<Compaction, StorageError> {
+        let _compacting = self.inner.compacting.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.sizes()?;
         let path = &self.inner.lock.path;
         ensure_free_space(before.live, path)?;
@@ -148,7 +165,7 @@ impl StateStore {
             Ok(kept) => kept,
             Err(Abandoned(outcome)) => return outcome,
         };
-        if !rewrite.staged.promote()? {
+        if !rewrite.staged.promote(retired, rewrite.should_continue)? {
             return Ok(Compaction::Overtaken);
         }
         let after = self.sizes()?;
@@ -190,15 +207,12 @@ impl Rewrite<'_> {
         mut changes: Cursor<impl Iterator<Item = Result<Block, StorageError>>>,
     ) -> Result<u64, Abandoned> {
         let mut kept = 0;
-        for (turn, span) in (self.staged.number..).zip(checkpoint.spans()) {
+        for span in checkpoint.spans() {
             self.write(merged(empty(), changes.take_while(|key| span.begins_after(key))))?;
             let (old, is_unchanged) =
                 (span.blocks(self.directory), changes.key()?.is_none_or(|key| span.ends_before(key)));
             if is_unchanged && let Some(bytes) = self.staged.keep(span)? {
                 kept += bytes;
-                if turn % PARTS_PER_SCRUB == 0 {
-                    span.evict();
-                }
                 // Verify the part: corruption can be repaired from memory now, but not after a restart.
                 for block in old {
                     self.count(block?.bytes())?;
@@ -273,7 +287,7 @@ impl StagedState {
     }
 
     /// Makes it durable and current, provided it has received every commit.
-    fn promote(mut self) -> Result<bool, StorageError> {
+    fn promote(mut self, retired: Retired, pace: Pace<'_>) -> Result<bool, StorageError> {
         let generation = self.complete()?;
         let store = self.store.clone();
         let mut current = store.inner.current();
@@ -284,8 +298,14 @@ impl StagedState {
         self.journal.sync()?;
         let old = self.switch(&mut current, generation)?;
         drop(current);
+        let verified = match retired {
+            Retired::Ignore => Ok(()),
+            Retired::Verify => {
+                old.journal.verify(&generation::path(&store.inner.lock.path, old.number), pace)
+            }
+        };
         self.discard(&old)?;
-        Ok(true)
+        verified.map(|()| true)
     }
 }
 

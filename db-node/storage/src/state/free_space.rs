@@ -25,6 +25,11 @@ pub fn disk_space(directory: &Path) -> io::Result<(u64, u64)> {
 /// `StorageFull` if it does not.
 pub fn make_sure_of_room(bytes: u64, directory: &Path) -> io::Result<()> {
     let (free, all) = disk_space(directory)?;
+    check_room(bytes, free, all)
+}
+
+/// As [`make_sure_of_room`], for a disk of `all` bytes.
+pub fn check_room(bytes: u64, free: u64, all: u64) -> io::Result<()> {
     let reserve = RESERVE_BYTES.min(all / RESERVE_PART);
     match free.checked_sub(bytes) {
         Some(left) if left >= reserve => Ok(()),

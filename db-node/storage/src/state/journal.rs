@@ -17,6 +17,7 @@ use super::sort::latest_by_key;
 use crate::database::{Database, PIECE_BYTES, STATE};
 use crate::error::StorageError;
 use crate::sync_window::Write;
+use crate::uncached::Pace;
 
 /// The sled tree that holds the pieces by number.
 const TREE: &str = "batches";
@@ -315,6 +316,16 @@ impl Journal {
             }
         }
         Ok(bytes)
+    }
+
+    /// Makes the next read of the large batches come from the disk.
+    pub(super) fn evict(&self) {
+        self.bulk.evict();
+    }
+
+    /// See [`Database::verify`].
+    pub(super) fn verify(&self, path: &Path, pace: Pace<'_>) -> Result<(), StorageError> {
+        self.database.verify(path, pace)
     }
 
     /// Bytes on disk.

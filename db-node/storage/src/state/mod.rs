@@ -14,6 +14,7 @@ mod journal;
 mod merge;
 mod part;
 mod record;
+mod scrub;
 mod sort;
 mod staged;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::database::DATABASE_FILE;
 use crate::error::StorageError;
 use crate::identity::{FORMAT, HISTORY_FORMAT};
 use crate::identity_file::{self, IdentityFile};
@@ -33,7 +35,7 @@ use journal::Changes;
 
 pub use block::{Block, KeyValue};
 pub use compaction::Compaction;
-pub use free_space::{disk_space, make_sure_of_room};
+pub use free_space::{check_room, disk_space, make_sure_of_room};
 pub use staged::StagedState;
 
 /// The generation that a new directory begins with.
@@ -55,6 +57,8 @@ struct Inner {
     /// The number of the next generation that is written.
     next: AtomicU64,
     history_cache_bytes: AtomicU64,
+    /// Held throughout a compaction.
+    compacting: Mutex<()>,
 }
 
 /// Its lock serializes commits and generation switches.
@@ -100,7 +104,9 @@ impl StateStore {
         let next = AtomicU64::new(generation.number + 1);
         let current = Current { identity, generation: Arc::new(generation), mirror: None, undecided: false };
         let (current, history_cache_bytes) = (Mutex::new(current), HISTORY_CACHE_BYTES.into());
-        StateStore { inner: Arc::new(Inner { lock, current, next, history_cache_bytes }) }
+        StateStore {
+            inner: Arc::new(Inner { lock, current, next, history_cache_bytes, compacting: Mutex::default() }),
+        }
     }
 
     /// Deletes the leftovers of an interrupted creation.
@@ -208,6 +214,7 @@ impl StateStore {
     /// # Errors
     /// The disk failed.
     pub fn stage(&self) -> Result<StagedState, StorageError> {
+        self.inner.lock.condition.ensure_in_place()?;
         StagedState::begin(self, self.inner.next.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -247,6 +254,32 @@ impl StateStore {
     /// The error for records that contradict each other or the history store.
     pub fn corrupt(&self, what: &str) -> StorageError {
         StorageError::corrupt(&self.inner.lock.path, what)
+    }
+
+    /// Marks the directory, in memory, if the error shows corruption.
+    #[doc(hidden)]
+    pub fn note_damage(&self, error: &StorageError) {
+        self.inner.lock.condition.note_damage(error);
+    }
+
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<String> {
+        self.inner.lock.condition.damage()
+    }
+
+    #[doc(hidden)]
+    pub fn is_deleted(&self) -> bool {
+        self.inner.lock.condition.is_deleted()
+    }
+
+    /// Notices if the identity file or the current generation was deleted.
+    pub(crate) fn require_files(&self) {
+        let (current, lock) = (self.inner.current(), &self.inner.lock);
+        lock.condition.require(&lock.path.join(identity_file::NAME));
+        let generation = generation::path(&lock.path, current.generation.number);
+        for file in [checkpoint::MANIFEST, DATABASE_FILE] {
+            lock.condition.require(&generation.join(file));
+        }
     }
 
     pub(crate) fn lock(&self) -> &Arc<DirectoryLock> {

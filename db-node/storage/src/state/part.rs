@@ -63,13 +63,7 @@ impl Part {
 
     /// Evicts the file from the page cache, on a best-effort basis.
     pub(super) fn evict(&self) {
-        #[cfg(target_os = "linux")]
-        let _ = nix::fcntl::posix_fadvise(
-            &**self.file,
-            0,
-            0,
-            nix::fcntl::PosixFadviseAdvice::POSIX_FADV_DONTNEED,
-        );
+        crate::uncached::evict(&self.file);
     }
 
     /// The file, if this is the last clone.

@@ -34,8 +34,7 @@ impl Drop for StagedState {
     fn drop(&mut self) {
         if !self.kept {
             self.stop_mirroring();
-            // On failure the next start deletes it.
-            let _ = generation::remove(&self.store.inner.lock.path, self.number);
+            self.remove(self.number);
         }
     }
 }
@@ -106,23 +105,30 @@ impl StagedState {
     ) -> Result<Arc<Generation>, StorageError> {
         let directory = &self.store.inner.lock.path;
         current.check(directory)?;
+        self.store.inner.lock.condition.ensure_in_place()?;
         let mut identity = current.identity.clone();
         (identity.state, identity.format) = (self.number, identity.format.max(FORMAT));
         identity_file::prepare(directory, &identity)?;
         self.reached(Step::Prepared)?;
         self.kept = true;
         let published = identity_file::publish(directory).and_then(|()| self.reached(Step::Current));
-        // After a failure here, a restart may find either generation.
-        current.undecided = published.is_err();
+        // After a failure here, a restart may find either generation, unless the directory is gone.
+        let condition = &self.store.inner.lock.condition;
+        current.undecided =
+            published.as_ref().inspect_err(|error| condition.note(error)).is_err() && !condition.is_deleted();
         published?;
         (current.identity, current.mirror) = (identity, None);
         Ok(std::mem::replace(&mut current.generation, Arc::new(generation)))
     }
 
     pub(super) fn discard(&self, old: &Generation) -> Result<(), StorageError> {
-        // On failure the next start deletes it.
-        let _ = generation::remove(&self.store.inner.lock.path, old.number);
+        self.remove(old.number);
         self.reached(Step::Removed)
+    }
+
+    fn remove(&self, number: u64) {
+        let lock = &self.store.inner.lock;
+        lock.condition.discard(&generation::path(&lock.path, number));
     }
 
     pub(super) fn reached(&self, step: Step) -> Result<(), StorageError> {

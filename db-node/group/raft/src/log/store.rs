@@ -137,6 +137,10 @@ impl LogStore {
         self.inner.voted_at.lock().map(|at| at.elapsed())
     }
 
+    pub(crate) fn writer(&self) -> &Writer {
+        &self.inner.writer
+    }
+
     pub(crate) fn health(&self) -> &DiskHealth {
         self.inner.writer.health()
     }

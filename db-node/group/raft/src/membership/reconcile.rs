@@ -1,4 +1,5 @@
-//! The leader's reconciliation loop, which promotes learners and replaces nodes that lost their disks.
+//! The leader's reconciliation loop, which promotes learners and replaces nodes that lost their disks. A leader with
+//! an alarm transfers its leadership.
 //!
 //! A wiped node has a new [`NodeId`], and joins as a learner. Its predecessor stays a voter until it has
 //! caught up, and joint consensus then swaps the two. Each step derives from the current membership, so a new
@@ -15,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::roster::Roster;
+use crate::election::transfer::has_fitter_follower;
 use crate::network::Followers;
 use crate::types::{Member, Membership, NodeId};
 use crate::view::{View, has_caught_up, is_majority};
@@ -25,6 +27,8 @@ use crate::view::{View, has_caught_up, is_majority};
 const INTERVAL: Duration = Duration::from_millis(100);
 /// After this, the loop re-evaluates. openraft completes or abandons the step by itself.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a leader with an alarm stays. An alarm of the whole group reaches all its nodes meanwhile.
+const ALARM_GRACE: Duration = Duration::from_secs(2);
 
 /// A change to the membership.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,6 +47,7 @@ enum Step {
 
 /// Reconciles whenever this node leads, until openraft stops.
 pub(crate) async fn run(view: View, roster: Roster, followers: Arc<Followers>) {
+    let mut fittest_at = Instant::now();
     loop {
         sleep(INTERVAL).await;
         if view.metrics().running_state.is_err() {
@@ -50,6 +55,11 @@ pub(crate) async fn run(view: View, roster: Roster, followers: Arc<Followers>) {
         }
         let voters: BTreeSet<NodeId> = view.metrics().membership_config.voter_ids().collect();
         followers.rolled_back.lock().retain(|node| voters.contains(node));
+        if !has_fitter_follower(&view) {
+            fittest_at = Instant::now();
+        } else if fittest_at.elapsed() >= ALARM_GRACE {
+            roster.step_down().await;
+        }
         if !view.leads() {
             continue;
         }

@@ -113,7 +113,7 @@ impl Roster {
         transfer_leadership(&self.view, &self.proposer).await;
     }
 
-    /// Transfers leadership before this node is removed, unless it is backing off.
+    /// Transfers leadership, unless this node is backing off.
     pub(crate) async fn step_down(&self) {
         if !self.backoff.lock().is_due(Instant::now()) {
             return;

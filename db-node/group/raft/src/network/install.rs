@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use agora_group_replica::peer::{LinkError, Links, LogThrottle, NodeId};
+use agora_group_replica::peer::{Fitness, LinkError, Links, LogThrottle, NodeId};
 use agora_group_replica::snapshot::{self, Source, Window};
 use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
@@ -43,8 +43,10 @@ enum Uploaded {
 }
 
 async fn upload(links: Links, target: NodeId, vote: Vote, mut source: Source) -> Result<Uploaded, LinkError> {
-    let (mut window, mut number, mut last) = (Window::new(links, target, snapshot::RESUME_WITHIN), 0, None);
+    let (mut window, mut number, mut last) =
+        (Window::new(links.clone(), target, snapshot::RESUME_WITHIN), 0, None);
     loop {
+        check_not_damaged(&links)?;
         while last.is_none() && window.has_room() {
             let chunk = source.chunk(number).await.ok_or(LinkError::Down)?;
             let is_last = chunk.last;
@@ -64,6 +66,13 @@ async fn upload(links: Links, target: NodeId, vote: Vote, mut source: Source) ->
         if let Some(theirs) = reply.vote {
             return Ok(Uploaded::Rejected(theirs));
         }
+    }
+}
+
+fn check_not_damaged(links: &Links) -> Result<(), LinkError> {
+    match links.notes().fitness() {
+        Fitness::Damaged => Err(LinkError::Failed(snapshot::DAMAGED.into())),
+        Fitness::Alarmed | Fitness::Sound => Ok(()),
     }
 }
 

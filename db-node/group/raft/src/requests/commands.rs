@@ -20,15 +20,14 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::proposer::{DEPOSED_GRACE, Proposed, Proposer};
-use crate::rpc::Rpc;
+use crate::rpc::{BATCH_COMMANDS, Rpc};
 use crate::types::NodeId;
 use crate::view::View;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Commands buffered here, in addition to the handle's queue.
 const WAITING_MAX: usize = 4096;
-/// Bounds of one batch.
-pub(crate) const BATCH_COMMANDS: usize = 1024;
+/// A batch takes no further command at this size.
 const BATCH_BYTES: usize = 512 << 10;
 /// Full batches in flight, at most.
 const BATCHES_IN_FLIGHT: usize = 3;

@@ -2,20 +2,38 @@
 
 use agora_proto::peer::{Hello, HelloReply};
 use bytes::Bytes;
+use prost::Message;
 
 use super::node_id::NodeId;
+use super::notes::{self, Note, Notes};
+use crate::lists::{List, MEMBERS_MAX, check_lists};
 use crate::{machine_version, runtime};
 
 const EXTENSION_BYTES_MAX: usize = 32 << 10;
+const DIFFERENT_GROUPS: &str = "the two nodes hold data of different groups that were bootstrapped under the same name: \
+     give the node with the wrong data directory its correct one, or an empty one with `agora replace-node`";
 
 /// A protocol's extension of the handshake.
 pub trait Hooks: Send + Sync {
     /// Sent in both directions with the handshake and with each keepalive.
     fn extension(&self) -> Bytes;
+    /// The lists in an extension, which are counted before the other methods see it.
+    fn lists(&self) -> &'static [List] {
+        &[]
+    }
+    /// Whether this extension certainly comes from another group.
+    fn is_foreign(&self, extension: &[u8]) -> bool;
     /// Checks a peer's extension. An error closes the link.
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String>;
     /// A hint that a connection with this member broke, or could not be made.
     fn disconnected(&self, _member: usize) {}
+}
+
+/// Which end of a stream the peer is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Dialer,
+    Acceptor,
 }
 
 /// This node's side of every handshake.
@@ -26,6 +44,7 @@ pub struct Handshake {
     pub version: u32,
     pub me: NodeId,
     pub hooks: Box<dyn Hooks>,
+    pub notes: Notes,
 }
 
 impl Handshake {
@@ -36,34 +55,59 @@ impl Handshake {
             rules: self.version,
             from: self.me.to_bits(),
             to: to as u64,
-            extension: self.hooks.extension(),
+            extension: self.extension(to),
         }
     }
 
+    fn extension(&self, to: usize) -> Bytes {
+        [&self.hooks.extension()[..], &self.notes.for_member(to).encode_to_vec()].concat().into()
+    }
+
     pub(super) fn reply(&self, hello: Hello) -> HelloReply {
-        let checked = self.check(&hello);
+        let (checked, peer) = (self.check(&hello), NodeId::from(hello.from));
         // A member that the protocol refuses may still learn why from the extension.
-        let extension = checked.is_ok().then(|| self.hooks.extension());
-        let admitted = checked.and_then(|()| self.admit(hello.from.into(), hello.extension));
+        let extension = checked.is_ok().then(|| self.extension(peer.member()));
+        let admitted = checked.and_then(|()| self.admit(peer, End::Dialer, hello.extension));
         let refused_because = admitted.err().unwrap_or_default();
         HelloReply { refused_because, node: self.me.to_bits(), extension, clock_ms: runtime::wall_clock_ms() }
     }
 
-    /// Returns the peer's id if both sides admit each other.
-    pub(super) fn finish(&self, to: usize, reply: HelloReply) -> Result<NodeId, String> {
+    /// Returns the peer's id and note if both sides admit each other.
+    pub(super) fn finish(&self, to: usize, reply: HelloReply) -> Result<(NodeId, Note), String> {
         let peer = NodeId::from(reply.node);
         let admitted = match reply.extension {
-            Some(extension) if peer.member() == to => self.admit(peer, extension),
+            Some(extension) if peer.member() == to => self.admit(peer, End::Acceptor, extension),
             _ => Err(format!("{peer} answered in place of member {to}")),
         };
-        if reply.refused_because.is_empty() { admitted.map(|()| peer) } else { Err(reply.refused_because) }
+        let note = if reply.refused_because.is_empty() { admitted } else { Err(reply.refused_because) }?;
+        // Only a reply shows that the peer has accepted the stamp which this one replaces.
+        if let Some(lineage) = &self.notes.lineage {
+            lineage.remember(peer, note.stamp);
+        }
+        Ok((peer, note))
     }
 
-    fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String> {
+    fn admit(&self, peer: NodeId, end: End, extension: Bytes) -> Result<Note, String> {
         if extension.len() > EXTENSION_BYTES_MAX {
             return Err(format!("the handshake exceeds {EXTENSION_BYTES_MAX} bytes"));
         }
-        self.hooks.admit(peer, extension)
+        check_lists(&extension, notes::LISTS)?;
+        check_lists(&extension, self.hooks.lists())?;
+        let note = Note::decode(&*extension).map_err(|error| error.to_string())?;
+        if let Some(lineage) = &self.notes.lineage {
+            lineage.compare(self.me, &note.seen);
+        }
+        if self.notes.is_old_copy() {
+            return Err(format!("member {} runs on an old copy of its data directory", self.me.member()));
+        }
+        if self.hooks.is_foreign(&extension) {
+            let mut callers = self.notes.foreign_callers.lock();
+            if end == End::Dialer && callers.len() < MEMBERS_MAX {
+                callers.insert(peer.member());
+            }
+            return Err(DIFFERENT_GROUPS.into());
+        }
+        self.hooks.admit(peer, extension).map(|()| note)
     }
 
     fn check(&self, hello: &Hello) -> Result<(), String> {
@@ -98,6 +142,10 @@ mod tests {
             Bytes::new()
         }
 
+        fn is_foreign(&self, _: &[u8]) -> bool {
+            false
+        }
+
         fn admit(&self, _: NodeId, _: Bytes) -> Result<(), String> {
             Ok(())
         }
@@ -110,13 +158,14 @@ mod tests {
             version: 7,
             me: NodeId::new(id, 9),
             hooks: Box::new(Anyone),
+            notes: Notes::default(),
         }
     }
 
     #[test]
     fn members_are_admitted_and_others_are_refused_with_a_reason() {
         let dial = |dialer: Handshake, to| dialer.finish(to, member(1).reply(dialer.hello(to)));
-        assert_eq!(dial(member(0), 1), Ok(member(1).me));
+        assert_eq!(dial(member(0), 1).unwrap().0, member(1).me);
         for (dialer, to, why) in [
             (Handshake { cluster: "other".into(), ..member(0) }, 1, "cluster \"ἀγορά\", not \"other\""),
             (Handshake { protocol: "broadcast", ..member(0) }, 1, "runs \"raft\""),

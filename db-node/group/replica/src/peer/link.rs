@@ -22,6 +22,7 @@ use super::dial::{Dial, Lane};
 use super::framing::ECHO;
 use super::handshake::Handshake;
 use super::node_id::NodeId;
+use super::notes::Note;
 use super::stream::{JUMBO_PROBE_BYTES, PROBE_BYTES, Stream};
 use super::timing::{RttSamples, Timers, Timing};
 use super::watchdog::{TICK, Verdict, Watchdog};
@@ -58,6 +59,8 @@ pub(super) struct LinkState {
     /// When the last connection ended, or the link was made.
     pub(super) down_since: Option<Instant>,
     pub(super) clock: Option<ClockSample>,
+    /// The latest one. It outlasts the connection.
+    pub(super) note: Note,
     pub(super) timers: Option<Timers>,
     /// Why the last attempt failed, until one succeeds.
     pub(super) closed: Option<Closed>,
@@ -160,9 +163,11 @@ impl Link {
 
     fn admit(&self, lane: Lane, reply: HelloReply) -> Result<NodeId, Closed> {
         let clock = ClockSample { clock_ms: reply.clock_ms, at: Instant::now() };
-        let peer = self.local.handshake.finish(self.member, reply).map_err(Closed::Refused)?;
+        let (peer, note) = self.local.handshake.finish(self.member, reply).map_err(Closed::Refused)?;
         if lane == Lane::Control {
-            self.state.lock().clock = Some(clock);
+            let mut state = self.state.lock();
+            let note = if state.last_peer == Some(peer) { note.after(&state.note) } else { note };
+            (state.clock, state.note) = (Some(clock), note);
         }
         Ok(peer)
     }

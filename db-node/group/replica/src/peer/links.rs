@@ -11,11 +11,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::connection::LinkError;
+use super::connection::{Connection, LinkError};
 use super::dial::{Dial, Lane};
 use super::handshake::Handshake;
 use super::link::{CONNECT_OVERDUE, Closed, Link, LinkState, Local, NO_ANSWER};
 use super::node_id::NodeId;
+use super::notes::{Fitness, Note, Notes};
 use super::timing::{RttSamples, Timers, Timing};
 use crate::runtime;
 
@@ -29,6 +30,14 @@ struct Shared {
     /// The number of streams that each peer holds open to this node.
     incoming: Mutex<BTreeMap<usize, usize>>,
     stop: CancellationToken,
+}
+
+/// What is known of a peer.
+#[derive(Clone, Debug, Default)]
+pub struct Heard {
+    /// `None` unless it is connected.
+    pub node: Option<NodeId>,
+    pub note: Note,
 }
 
 /// Counts a peer's stream as open while it lives.
@@ -92,9 +101,37 @@ impl Links {
         self.0.by_member.read().values().filter_map(|(link, _)| look(&link.state.lock())).collect()
     }
 
+    /// An old copy stops sending at once, although its links last until their next keepalive.
+    fn send<T>(&self, member: usize, send: impl FnOnce(&Connection) -> Option<T>) -> Option<T> {
+        self.of(member, |link| send(link.connection.as_ref().filter(|_| !self.notes().is_old_copy())?))
+    }
+
+    pub fn notes(&self) -> &Notes {
+        &self.handshake().notes
+    }
+
+    /// All peers, connected or not.
+    pub fn heard(&self) -> Vec<Heard> {
+        self.each(|link| {
+            Some(Heard { node: link.connection.as_ref().map(|it| it.peer), note: link.note.clone() })
+        })
+    }
+
+    /// `None` unless the node is connected.
+    pub fn fitness(&self, node: NodeId) -> Option<Fitness> {
+        self.of(node.member(), |link| (link.connection.as_ref()?.peer == node).then(|| link.note.fitness()))
+    }
+
+    /// Whether another group has called this node as its member, from at least as many nodes outside this group as are
+    /// in it. Fewer may be the leftovers of a former group, which must not stop this one.
+    pub(crate) fn is_claimed(&self) -> bool {
+        let (peers, callers) = (self.0.by_member.read(), self.notes().foreign_callers.lock());
+        callers.iter().filter(|caller| !peers.contains_key(caller)).count() > peers.len()
+    }
+
     /// Queues a one-way message. `None` if the member is not connected; an error if its queue is full.
     pub fn post(&self, member: usize, lane: Lane, payload: Bytes) -> Option<Result<(), LinkError>> {
-        self.of(member, |link| Some(link.connection.as_ref()?.post(lane, payload)))
+        self.send(member, |connection| Some(connection.post(lane, payload)))
     }
 
     /// Queues a request at once, so that requests on a lane arrive in the order of these calls. The reply has no timeout.
@@ -104,8 +141,8 @@ impl Links {
         lane: Lane,
         payload: Bytes,
     ) -> Result<impl Future<Output = Result<Bytes, LinkError>> + use<>, LinkError> {
-        let called = self.of(node.member(), |link| {
-            Some(link.connection.as_ref().filter(|connection| connection.peer == node)?.call(lane, payload))
+        let called = self.send(node.member(), |connection| {
+            (connection.peer == node).then(|| connection.call(lane, payload))
         });
         called.unwrap_or(Err(LinkError::Down))
     }

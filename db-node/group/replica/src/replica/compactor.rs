@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 
-use agora_storage::{Compaction, StorageError};
+use agora_storage::{Compaction, StateStore, StorageError};
 
 use super::disk::StateDisk;
 use super::error::ReplicaError;
@@ -15,6 +15,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// times the duration of the last count.
 const COUNT_EVERY: Duration = Duration::from_secs(60);
 const COUNT_SPACING: u32 = 30;
+/// The pause after estimating a snapshot's size is this many times as long as the estimate took.
+const MEASURE_SPACING: u32 = 300;
 /// After each step, the thread yields disk and CPU for as long as the step took, up to this limit.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// Bounds of the exponential backoff after failures.
@@ -27,6 +29,10 @@ pub(super) trait Upkeep: Send + Sync {
     fn rewrite(&self) -> Result<(), ReplicaError>;
     /// Frees the space of deleted history.
     fn reclaim_history(&self) -> Result<(), ReplicaError>;
+    /// Deletes the history files that compaction has replaced, and that only the state's own views still hold.
+    fn release_history(&self) {}
+    /// Estimates the size of a snapshot, by a scan of the live state.
+    fn measure(&self) {}
 }
 
 /// Dropping it joins the thread, which releases the store.
@@ -52,15 +58,24 @@ fn compact_when_due(
     stopped: &Receiver<()>,
 ) {
     let sleep_unless_stopped = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
-    let (mut pause, mut failures, mut count_at) = (POLL_INTERVAL, 0, Instant::now() + count_every);
-    while sleep_unless_stopped(pause) {
-        let begun = Instant::now();
+    let (mut retry_at, mut failures, mut count_at) = (Instant::now(), 0, Instant::now() + count_every);
+    let (mut measure_at, mut measured) = (Instant::now(), None);
+    while sleep_unless_stopped(POLL_INTERVAL) && !store.files().is_some_and(StateStore::is_deleted) {
+        upkeep.release_history();
+        let (begun, position) = (Instant::now(), store.position());
+        if begun >= measure_at && position != measured {
+            upkeep.measure();
+            (measure_at, measured) = (begun + (begun.elapsed() * MEASURE_SPACING).min(RETRY_MAX), position);
+        }
+        if begun < retry_at {
+            continue;
+        }
         let counts = begun >= count_at;
         let counted = if counts { store.count_live(&mut throttle(&sleep_unless_stopped)) } else { Ok(()) };
         let count_took = begun.elapsed();
         let outcome = match counted.and_then(|()| compact_if_needed(store, &sleep_unless_stopped)) {
             // Otherwise the store would grow without bound, and the next start would fail.
-            Err(error @ StorageError::Damaged { .. }) => upkeep
+            Err(error) if error.damage().is_some() => upkeep
                 .rewrite()
                 .inspect(|()| {
                     tracing::error!(
@@ -77,7 +92,8 @@ fn compact_when_due(
             count_at = Instant::now() + count_every.max(count_took * COUNT_SPACING);
         }
         failures = if outcome.is_err() { failures + 1 } else { 0 };
-        pause = backoff(failures);
+        let pause = backoff(failures);
+        retry_at = Instant::now() + pause;
         if let Err(error) = outcome {
             tracing::warn!(%error, again_after = ?pause, "can't compact the state");
         }

@@ -38,6 +38,10 @@ pub trait StateDisk: Debug + Send + Sync {
     fn allow_history(&self) -> Result<(), StorageError>;
     /// See [`StateStore::corrupt`].
     fn corrupt(&self, what: &str) -> StorageError;
+    /// The store in a directory. A simulated one has no files that could rot or be deleted.
+    fn files(&self) -> Option<&StateStore> {
+        None
+    }
 }
 
 /// A new state that is not current yet.
@@ -99,6 +103,10 @@ impl StateDisk for StateStore {
 
     fn corrupt(&self, what: &str) -> StorageError {
         StateStore::corrupt(self, what)
+    }
+
+    fn files(&self) -> Option<&StateStore> {
+        Some(self)
     }
 }
 

@@ -1,7 +1,8 @@
 //! A history store as its replica sees it, and what happens when it fails.
 //!
-//! A state machine can't handle an I/O error, so a failed read or write unwinds through it. A failed read also
-//! stops the node, on whichever thread it happens.
+//! A state machine can't handle an I/O error, so a failed read or write unwinds through it. Corruption marks the
+//! directory, and the member goes on unless it was applying a command. Any other failed read stops the node, on
+//! whichever thread it happens.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -28,6 +29,10 @@ pub trait HistoryDisk: HistoryStore {
     /// Makes later views snapshots. While a state is loaded it is the only reader, and the snapshot of one table
     /// would keep all files on disk that compaction replaces in the others.
     fn end_loading(&self);
+    /// The store in a directory, unless it is simulated.
+    fn files(&self) -> Option<&HistoryDb> {
+        None
+    }
 }
 
 /// The payload with which a history store unwinds.
@@ -64,14 +69,16 @@ pub fn temporary_history(directory: &Path, stop: &CancellationToken) -> History 
     History::in_store(Arc::new(Fjall { stop: Some((stop.clone(), directory.into())), ..store }))
 }
 
-/// Raised by the first failed read of a replica's history. Clones share it.
+/// Raised by the first failed read of a replica's history, unless it found corruption. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Alarm(watch::Sender<Option<String>>);
 
 impl Alarm {
     pub fn raise(&self, error: impl Into<Arc<StorageError>>) -> HistoryFailure {
         let failure = HistoryFailure(error.into());
-        self.0.send_modify(|first| _ = first.get_or_insert_with(|| failure.describe()));
+        if failure.0.damage().is_none() {
+            self.0.send_modify(|first| _ = first.get_or_insert_with(|| failure.describe()));
+        }
         failure
     }
 
@@ -143,6 +150,10 @@ impl HistoryDisk for Fjall {
 
     fn end_loading(&self) {
         self.is_loading.store(false, Ordering::Relaxed);
+    }
+
+    fn files(&self) -> Option<&HistoryDb> {
+        Some(&self.db)
     }
 }
 

@@ -10,10 +10,11 @@ mod error;
 pub mod history;
 mod outbox;
 mod store;
+mod upkeep;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::time::Duration;
 
@@ -44,6 +45,9 @@ const SAVE_DELAY: Duration = Duration::from_millis(200);
 const LAG_COMMANDS_MAX: usize = 16_384;
 /// A migration that failed, as for lack of space, is retried after this many saves.
 const MIGRATION_BACKOFF_SAVES: u32 = 300;
+/// In a deleted directory, the write buffers grow up to this size. Only nodes that still have their directories take
+/// commands, so by then this one does not hold the last copy.
+const UNFLUSHABLE_BYTES_MAX: usize = 512 << 20;
 /// How long a checksum waits for the requested position.
 const AWAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -70,6 +74,11 @@ struct Core {
     disk: Arc<dyn StateDisk>,
     alarm: Alarm,
     migration_attempts: AtomicU32,
+    snapshot_bytes: AtomicU64,
+    /// The most that a snapshot has grown since that estimate.
+    unmeasured_bytes: AtomicU64,
+    /// Keeps an older estimate from overwriting a newer one.
+    measuring: Mutex<()>,
     awaited: Mutex<Option<Awaited>>,
     clock: LogClock,
 }
@@ -137,7 +146,7 @@ impl Applying<'_> {
         state.poisoned = true;
         let responses = catch_history_failure(|| state.machine.apply_all(batch))?;
         state.poisoned = false;
-        core.clock.observe(state.machine.system());
+        core.clock.observe(&*state.machine);
         state.position = Some(position);
         state.unsaved = true;
         state.unsaved_commands += batch.len();
@@ -201,9 +210,13 @@ impl Replica {
     #[doc(hidden)]
     pub fn over(kind: MachineKind, disk: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
         let alarm = Alarm::default();
-        let (store, machine) = Store::open(kind, Arc::clone(&disk), &alarm)?;
+        let (store, machine) = Store::open(kind, Arc::clone(&disk), &alarm).inspect_err(|error| {
+            if let (ReplicaError::Storage(error), Some(files)) = (error, disk.files()) {
+                files.note_damage(error);
+            }
+        })?;
         let clock = LogClock::default();
-        clock.observe(machine.system());
+        clock.observe(&*machine);
         let core = Arc::new(Core {
             kind,
             state: RwLock::new(State::new(machine, disk.position())),
@@ -211,6 +224,9 @@ impl Replica {
             disk: Arc::clone(&disk),
             alarm,
             migration_attempts: AtomicU32::new(0),
+            snapshot_bytes: AtomicU64::new(0),
+            unmeasured_bytes: AtomicU64::new(0),
+            measuring: Mutex::default(),
             awaited: Mutex::default(),
             clock,
         });
@@ -245,6 +261,18 @@ impl Replica {
         self.core.alarm.clone()
     }
 
+    /// Why its directory is marked as corrupt, if it is.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<String> {
+        self.core.disk.files()?.damage()
+    }
+
+    /// A recent estimate of a snapshot's size, or 0 before the first. It never blocks.
+    #[doc(hidden)]
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.core.snapshot_bytes.load(Ordering::Relaxed)
+    }
+
     #[doc(hidden)]
     pub fn kind(&self) -> MachineKind {
         self.core.kind
@@ -272,7 +300,8 @@ impl Replica {
             let (position, state) = replica.snapshot();
             (index_of(position.as_deref()), state)
         });
-        let handle = GroupHandle::over(self.kind().check, command_queue, query_queue, status, checksum);
+        let handle = GroupHandle::over(self.kind().check, command_queue, query_queue, status, checksum)
+            .with_stores(Arc::new(self.clone()));
         (handle.with_state(self.clock().clone(), snapshot, publisher.diagnostics()), commands, queries)
     }
 
@@ -335,9 +364,19 @@ impl Replica {
     #[doc(hidden)]
     pub fn answer(&self, local_now: Timestamp, queries: Vec<Query>) {
         // Respond only at the end, or each response would cost a wakeup and a socket write.
-        let responses =
-            queries.chunks(QUERY_CHUNK).flat_map(|chunk| self.core.read().query_all(local_now, chunk));
-        respond(responses.collect(), &mut queries.into_iter());
+        let responses = catch_history_failure(|| {
+            queries
+                .chunks(QUERY_CHUNK)
+                .flat_map(|chunk| self.core.read().query_all(local_now, chunk))
+                .collect()
+        });
+        match responses {
+            Ok(responses) => respond(responses, &mut queries.into_iter()),
+            Err(_) => {
+                let failure = Failure::Unavailable("this node can't read its history".into());
+                queries.into_iter().for_each(|query| _ = query.answer.send(Err(failure.clone())));
+            }
+        }
     }
 
     /// Runs a query on the local state, at this node's time `local_now`.
@@ -408,7 +447,9 @@ impl Replica {
         let mut store = self.core.store.lock();
         store.install(&mut state, &position)?;
         store.failed = None;
-        self.core.clock.observe(state.machine.system());
+        // The new state may have any size.
+        self.core.unmeasured_bytes.store(u64::MAX / 2, Ordering::Relaxed);
+        self.core.clock.observe(&*state.machine);
         // The old state may be large, so free it after releasing the lock.
         let _old =
             std::mem::replace(&mut *self.core.state.write(), State::new(state.machine, Some(position)));
@@ -454,6 +495,10 @@ impl Core {
         state
     }
 
+    fn is_deleted(&self) -> bool {
+        self.disk.files().is_some_and(StateStore::is_deleted)
+    }
+
     /// Commits the unsaved changes to the store.
     fn save(&self, flush: Flush) -> Result<(), ReplicaError> {
         let mut store = self.store.lock();
@@ -472,13 +517,20 @@ impl Core {
         (state.unsaved, state.unsaved_commands) = (false, 0);
         let can_migrate = store.can_migrate(&mut *state.machine);
         let tables = state.machine.history_rows();
-        let is_full =
-            tables.iter().map(|rows| rows.buffered_bytes()).sum::<usize>() >= store.history.buffer_bytes();
-        let flushed: Option<Vec<_>> = (is_full || flush == Flush::Always)
+        let buffered_bytes = tables.iter().map(|rows| rows.buffered_bytes()).sum::<usize>();
+        let mut flushed: Option<Vec<_>> = (buffered_bytes >= store.history.buffer_bytes()
+            || flush == Flush::Always)
             .then(|| tables.into_iter().map(|rows| rows.clone()).collect());
         drop(state);
-        let saved = store.commit(&changes, &position);
-        let saved = saved.and_then(|()| flushed.as_ref().map_or(Ok(()), |tables| store.flush(tables)));
+        let saved = store.commit(&changes, &position).and_then(|bytes| {
+            self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed);
+            match flushed.as_ref().map_or(Ok(()), |tables| store.flush(tables)) {
+                // The node may hold the last copy, so it keeps the rows in the buffers for a backup.
+                Err(_) if self.is_deleted() && buffered_bytes < UNFLUSHABLE_BYTES_MAX => flushed = None,
+                written => written?,
+            }
+            Ok(())
+        });
         if let Err(ReplicaError::Storage(error)) = &saved {
             store.failed = Some(Arc::clone(error));
         }
@@ -501,35 +553,6 @@ impl Core {
                 Ok(()) => tracing::info!("moved history out of the state store"),
                 Err(error) => tracing::warn!(%error, "can't move history out of the state store yet"),
             }
-        }
-    }
-}
-
-impl Upkeep for Core {
-    /// Saves block meanwhile, so `apply` may too.
-    fn rewrite(&self) -> Result<(), ReplicaError> {
-        let mut store = self.store.lock();
-        self.disk.make_sure_of_room_for_copy()?;
-        let state = self.state.read();
-        if state.poisoned {
-            return Err(ReplicaError::Torn);
-        }
-        let (position, mut machine) = (state.position.clone(), state.machine.cloned());
-        drop(state);
-        // The original's unsaved changes stay marked, since saving them again is idempotent.
-        machine.take_changes();
-        let mut copy = LoadedState { machine, history: Arc::clone(&store.history) };
-        position.map_or(Ok(()), |position| store.install(&mut copy, &position))
-    }
-
-    fn reclaim_history(&self) -> Result<(), ReplicaError> {
-        let history = Arc::clone(&self.store.lock().history);
-        match history.reclaim() {
-            // The state's views still hold the replaced files.
-            Ok(true) => self.save(Flush::Always),
-            Ok(false) => Ok(()),
-            Err(error) if error.is_full_disk() => Err(error.into()),
-            Err(error) => Err(ReplicaError::Storage(self.alarm.raise(error).0)),
         }
     }
 }
@@ -583,6 +606,19 @@ mod tests {
             assert_eq!((asked.join().unwrap(), replica.awaited()), ((2, second), None));
             assert_eq!(replica.checksum_at(2, index_of), (3, third));
         });
+    }
+
+    #[test]
+    fn the_size_of_a_snapshot_is_estimated_again_as_soon_as_it_may_not_fit() {
+        let root = tempfile::tempdir().unwrap();
+        let replica = counters(root.path());
+        for round in 1..4 {
+            let room = replica.snapshot_bytes() + 500;
+            let commands = Vec::from_iter((0..100).map(|n| (Timestamp(1), add(&format!("c{round}-{n}"), 1))));
+            replica.apply(&commands, vec![round]).unwrap();
+            replica.sync().unwrap();
+            assert!(crate::handle::Stores::snapshot_bytes(&replica, &|bytes| bytes <= room) > room);
+        }
     }
 
     #[test]

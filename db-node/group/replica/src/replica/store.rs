@@ -3,6 +3,7 @@
 //! Before cluster version 6 there is no outbox. The state store then holds all records, as earlier releases
 //! expect, and the history store is only a copy that each start rebuilds.
 
+use std::cell::Cell;
 use std::sync::{Arc, mpsc};
 
 use agora_machine::{Change, Changes, History, HistoryRows, Record};
@@ -12,6 +13,7 @@ use super::disk::StateDisk;
 use super::error::ReplicaError;
 use super::history::{Alarm, HistoryDisk, catch_history_failure};
 use super::outbox::{self, Found, Outbox};
+use super::upkeep::FRAMING_BYTES;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
 
 /// Read-ahead while loading the state.
@@ -49,6 +51,12 @@ impl LoadedState {
     ) -> Result<LoadedState, ReplicaError> {
         let mut machine =
             catch_history_failure(|| (kind.load)(records, &History::in_store(history.clone())))??;
+        let tables = machine.history_rows();
+        // The first save would flush them anyway, and by then an installation has put a second copy into the outbox.
+        if tables.iter().map(|rows| rows.buffered_bytes()).sum::<usize>() >= history.buffer_bytes() {
+            catch_history_failure(|| tables.iter().for_each(|rows| rows.flush()))?;
+            tables.into_iter().for_each(HistoryRows::rebase);
+        }
         history.end_loading();
         machine.history_rows().into_iter().for_each(HistoryRows::renew_view);
         Ok(LoadedState { machine, history })
@@ -121,17 +129,23 @@ impl Store {
         Ok((Store { disk, history, outbox, failed: None }, machine))
     }
 
-    /// Commits changes with their position.
-    pub(super) fn commit(&mut self, changes: &Changes, position: &[u8]) -> Result<(), ReplicaError> {
-        let Some(outbox) = &mut self.outbox else {
-            return Ok(self.disk.commit(&|write| changes.each(write), position)?);
-        };
-        let appended = outbox.append(&mut |write| changes.each_in_history(write), &*self.history);
+    /// Commits changes with their position. Returns the most that they add to a snapshot.
+    pub(super) fn commit(&mut self, changes: &Changes, position: &[u8]) -> Result<u64, ReplicaError> {
+        let outbox = self.outbox.as_mut();
+        let appended =
+            outbox.map(|it| it.append(&mut |write| changes.each_in_history(write), &*self.history));
+        let bytes = Cell::new(0);
         let each = |write: &mut agora_machine::WriteChange<'_>| {
+            let write = &mut |key: &[u8], value: Option<&[u8]>| {
+                bytes.set(bytes.get() + value.map_or(0, |value| key.len() + value.len() + FRAMING_BYTES));
+                write(key, value);
+            };
+            let Some(appended) = &appended else { return changes.each(write) };
             appended.iter().for_each(|change| write(&change.key, change.value.as_deref()));
             changes.each_live(write);
         };
-        Ok(self.disk.commit(&each, position)?)
+        self.disk.commit(&each, position)?;
+        Ok(bytes.get() as u64)
     }
 
     /// Writes the buffers of the last commit's state to the history store.

@@ -1,5 +1,4 @@
-//! Checks that the disk can hold an incoming snapshot three times: as a spool file, and as the installed state
-//! with its indexes.
+//! Checks that the disk can hold an incoming snapshot.
 //!
 //! A full disk stops the node, so accepting a snapshot that does not fit would cause a crash loop. The node
 //! stays behind until space is freed.
@@ -14,6 +13,12 @@ use parking_lot::Mutex;
 
 /// How long the size of a rejected snapshot is remembered.
 const REJECTION_TTL: Duration = Duration::from_secs(600);
+
+/// The space that receiving a snapshot takes beside the old state: for the spool file, the tables with their indexes,
+/// a compaction's second copy, and the new stores' fixed part.
+pub fn needed_bytes(snapshot_bytes: u64) -> u64 {
+    snapshot_bytes.saturating_mul(4).saturating_add(8 << 20)
+}
 
 /// The free space of a spool directory. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -36,19 +41,26 @@ impl DiskSpace {
         let known = refused.filter(|(_, at)| at.elapsed() < REJECTION_TTL).map_or(0, |(bytes, _)| bytes);
         let received = std::fs::metadata(file).map_or(0, |file| file.len());
         let whole = received.max(known);
-        make_sure_of_room(3 * whole - received, &self.directory).map_err(|full| {
+        make_sure_of_room(needed_bytes(whole) - received, &self.directory).inspect_err(|_| {
             if received > known {
                 // Add a margin for the unsent part, or deleting this file would make the retry seem to fit.
                 *refused = Some((received + received / 4, Instant::now()));
             }
-            io::Error::new(full.kind(), format!("{full}; free space on this disk, and the node will retry"))
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use agora_storage::internal::check_room;
+
     use super::*;
+
+    #[test]
+    fn an_empty_disk_of_68_mib_is_too_small_for_a_snapshot_of_18_mib() {
+        let fits = |snapshot: u64| check_room(needed_bytes(snapshot << 20), 68 << 20, 68 << 20).is_ok();
+        assert_eq!([12, 18].map(fits), [true, false]);
+    }
 
     #[test]
     fn a_retry_of_an_oversized_snapshot_is_rejected_at_once() {

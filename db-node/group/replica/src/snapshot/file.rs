@@ -5,16 +5,21 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use agora_machine::Record;
 use agora_proto::{SNAPSHOT_PROGRESS, snapshot as pb};
+use agora_storage::StorageError;
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::time::Instant;
 
 use super::spool;
 
 /// A longer length prefix counts as corruption.
 const RECORD_BYTES_MAX: u64 = 16 << 20;
+/// Both protocols retry well within this time, for as long as they need a snapshot.
+const REFUSAL_TTL: Duration = Duration::from_secs(15);
 
 /// Appends a record.
 pub(crate) fn put(record: Record, bytes: &mut Vec<u8>) {
@@ -30,13 +35,21 @@ pub(crate) fn put(record: Record, bytes: &mut Vec<u8>) {
 pub struct SnapshotFile {
     pub(super) path: PathBuf,
     pub(super) counters: Arc<Counters>,
+    progress: Progress,
 }
 
 impl SnapshotFile {
-    pub(super) fn new(directory: &Path) -> SnapshotFile {
+    pub(super) fn new(directory: &Path, progress: Progress) -> SnapshotFile {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let path = directory.join(format!("snapshot-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-        SnapshotFile { path, counters: Arc::default() }
+        SnapshotFile { path, counters: Arc::default(), progress }
+    }
+
+    /// Shows in the node's status if the installation failed because the disk filled up after all.
+    pub fn note_failure(&self, error: &StorageError) {
+        if error.is_full_disk() {
+            self.progress.set_refusal(Some(error.to_string()));
+        }
     }
 
     /// Blocks.
@@ -115,16 +128,28 @@ pub(super) struct Counters {
 
 /// How far the latest snapshot is, for the node's status, for as long as its file exists. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<Mutex<Weak<Counters>>>);
+pub struct Progress {
+    counters: Arc<Mutex<Weak<Counters>>>,
+    refusal: Arc<Mutex<Option<(String, Instant)>>>,
+}
 
 impl Progress {
     pub(super) fn follow(&self, counters: &Arc<Counters>) {
-        *self.0.lock() = Arc::downgrade(counters);
+        *self.counters.lock() = Arc::downgrade(counters);
+    }
+
+    /// Notes that a snapshot did not fit on the disk, or with `None` that one has arrived whole.
+    pub(super) fn set_refusal(&self, why: Option<String>) {
+        *self.refusal.lock() = why.map(|why| (why, Instant::now()));
+    }
+
+    pub(crate) fn refusal(&self) -> Option<String> {
+        self.refusal.lock().as_ref().filter(|(_, at)| at.elapsed() < REFUSAL_TTL).map(|(why, _)| why.clone())
     }
 
     /// A suffix for the reason why the node is not ready.
     pub fn describe(&self) -> Option<String> {
-        let counters = self.0.lock().upgrade()?;
+        let counters = self.counters.lock().upgrade()?;
         let [received, loaded] = [&counters.received, &counters.loaded].map(|it| it.load(Ordering::Relaxed));
         Some(match loaded {
             0 => format!("{SNAPSHOT_PROGRESS}received {} MiB", received >> 20),

@@ -12,7 +12,8 @@ mod spool;
 mod tests;
 mod transfer;
 
+pub use disk_space::needed_bytes;
 pub use file::{Progress, SnapshotFile};
 pub use sink::Sink;
-pub use source::Source;
+pub use source::{DAMAGED, Source};
 pub use transfer::{RESUME_WITHIN, Window, encode_reply, exchange};

@@ -63,7 +63,7 @@ impl Sink {
     /// Fails if the last snapshot did not fit on the disk, and a new one still would not.
     pub fn check_space(&self) -> Result<(), String> {
         self.disk_space
-            .check(&SnapshotFile::new(&self.disk_space.directory).path)
+            .check(&SnapshotFile::new(&self.disk_space.directory, self.progress()).path)
             .map_err(|error| self.disk_error(&error))
     }
 
@@ -106,6 +106,7 @@ impl Sink {
             return Err("a snapshot chunk does not match its checksum".into());
         }
         if chunk.last {
+            self.progress.set_refusal(None);
             metrics::counter!("agora_snapshots_total", "direction" => "received").increment(1);
             return Ok(Some(partial.file));
         }
@@ -115,13 +116,18 @@ impl Sink {
     }
 
     fn begin(&self, position: u64) -> io::Result<Partial> {
-        let file = SnapshotFile::new(&self.disk_space.directory);
+        let file = SnapshotFile::new(&self.disk_space.directory, self.progress());
         self.progress.follow(&file.counters);
         let (spool, hasher) = (Spool::create(&file.path)?, crc32fast::Hasher::new());
         Ok(Partial { position, next: 0, hasher, last_chunk_at: Instant::now(), spool, file })
     }
 
     fn disk_error(&self, error: &io::Error) -> String {
-        format!("a snapshot can't be written to {}: {error}", self.disk_space.directory.display())
+        let text = format!("a snapshot can't be written to {}: {error}", self.disk_space.directory.display());
+        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+            return text;
+        }
+        self.progress.set_refusal(Some(error.to_string()));
+        format!("{text}; free space on this disk, and the node will retry")
     }
 }

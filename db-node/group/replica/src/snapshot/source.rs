@@ -14,6 +14,9 @@ use crate::runtime;
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 2;
 
+/// Why a node with the damage mark refuses to be a source.
+pub const DAMAGED: &str = "a node with corrupt data sends no snapshots";
+
 /// The sending end. Its last chunk has no records.
 pub struct Source {
     chunks: mpsc::Receiver<Chunk>,

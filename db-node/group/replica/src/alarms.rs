@@ -1,0 +1,98 @@
+//! A node's alarms: conditions that need an operator, and that may stop the node from serving.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agora_proto::alarm::{Alarm, Kind};
+use agora_proto::message;
+use parking_lot::RwLock;
+
+const KINDS: [Kind; 5] = [Kind::Foreign, Kind::Damaged, Kind::Stuck, Kind::Deleted, Kind::NoRoom];
+
+/// The raised alarms, each with its cause and remedy. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Alarms(Arc<RwLock<BTreeMap<(Kind, Origin), String>>>);
+
+/// Both may raise the same kind, and neither must clear the other's alarm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    Replication,
+    Node,
+}
+
+impl Alarms {
+    /// Raises an alarm or updates its text. `None` clears it.
+    pub fn set(&self, kind: Kind, detail: Option<String>) {
+        self.update(kind, Origin::Node, detail);
+    }
+
+    /// The same, for what the member finds out from its peers.
+    pub(crate) fn set_from_replication(&self, kind: Kind, detail: Option<String>) {
+        self.update(kind, Origin::Replication, detail);
+    }
+
+    fn update(&self, kind: Kind, origin: Origin, detail: Option<String>) {
+        let before = match detail.clone() {
+            Some(detail) => self.0.write().insert((kind, origin), detail),
+            None => self.0.write().remove(&(kind, origin)),
+        };
+        match (before, detail) {
+            (None, Some(detail)) => tracing::error!(alarm = label(kind), "{detail}"),
+            (Some(_), None) => tracing::info!(alarm = label(kind), "the alarm has ended"),
+            _ => {}
+        }
+    }
+
+    pub fn list(&self) -> Vec<Alarm> {
+        let mut raised = Vec::from_iter(self.0.read().clone());
+        raised.dedup_by_key(|((kind, _), _)| *kind);
+        raised.into_iter().map(|((kind, _), detail)| message!(Alarm { kind: kind.into(), detail })).collect()
+    }
+
+    pub fn is_raised(&self, kind: Kind) -> bool {
+        self.0.read().keys().any(|(raised, _)| *raised == kind)
+    }
+
+    /// Why the node takes no commands, and so is not ready.
+    pub fn against_commands(&self) -> Option<String> {
+        self.first_except(&[Kind::NoRoom])
+    }
+
+    /// Why it answers no queries. Without its directory it still does, because it may hold the last copy.
+    pub fn against_queries(&self) -> Option<String> {
+        self.first_except(&[Kind::NoRoom, Kind::Deleted])
+    }
+
+    fn first_except(&self, harmless: &[Kind]) -> Option<String> {
+        self.0.read().iter().find(|((kind, _), _)| !harmless.contains(kind)).map(|(_, detail)| detail.clone())
+    }
+
+    /// Sets the gauge of each kind.
+    pub fn export(&self) {
+        for kind in KINDS {
+            metrics::gauge!("agora_alarm", "kind" => label(kind)).set(u8::from(self.is_raised(kind)));
+        }
+    }
+}
+
+fn label(kind: Kind) -> String {
+    kind.as_str_name().trim_start_matches("KIND_").to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alarm_stops_what_its_kind_endangers_until_it_is_cleared() {
+        let alarms = Alarms::default();
+        let stops = KINDS.map(|kind| {
+            alarms.set(kind, Some("why".into()));
+            let stops = (alarms.against_commands().is_some(), alarms.against_queries().is_some());
+            alarms.set(kind, None);
+            stops
+        });
+        assert_eq!(stops, [(true, true), (true, true), (true, true), (true, false), (false, false)]);
+        assert_eq!(alarms.list(), []);
+    }
+}

@@ -1,0 +1,27 @@
+//! The `Alarms` service.
+
+use agora_proto::alarm::alarms_server::{Alarms, AlarmsServer};
+use agora_proto::alarm::{ListReply, ListRequest};
+use agora_proto::message;
+use tonic::{Request, Response, Status};
+
+use super::Service;
+
+const REQUEST_BYTES_MAX: usize = 1024;
+
+pub(crate) struct AlarmService(agora_group::internal::Alarms);
+
+impl Service {
+    /// The `Alarms` service of the same node.
+    pub(crate) fn alarms(&self) -> AlarmsServer<AlarmService> {
+        AlarmsServer::new(AlarmService(self.shared.group.alarms().clone()))
+            .max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+}
+
+#[tonic::async_trait]
+impl Alarms for AlarmService {
+    async fn list(&self, _: Request<ListRequest>) -> Result<Response<ListReply>, Status> {
+        Ok(Response::new(message!(ListReply { alarms: self.0.list() })))
+    }
+}

@@ -1,0 +1,186 @@
+//! Real nodes that return to their group on an old copy of their directory, on a corrupt one, or with too little space.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use agora_process::Role;
+use agora_proto::alarm::alarms_client::AlarmsClient;
+use agora_proto::alarm::{Kind, ListRequest};
+use futures::future::join_all;
+use tonic::transport::Endpoint;
+
+use crate::nodes::accounts::create_buyer;
+use crate::nodes::items::register_item;
+use crate::nodes::{Nodes, deadline};
+use crate::small_disk::SmallDisk;
+
+/// The three nodes of one database.
+struct Trio {
+    nodes: Nodes,
+    role: Role,
+    names: [String; 3],
+    written: usize,
+}
+
+impl Trio {
+    fn new(role: Role) -> Trio {
+        Trio {
+            nodes: Nodes::new(3, 3),
+            role,
+            names: [1, 2, 3].map(|number| format!("{role}-{number}")),
+            written: 0,
+        }
+    }
+
+    fn start(&mut self, members: &[usize]) {
+        members.iter().for_each(|member| self.nodes.start(self.role, &self.names[*member]));
+    }
+
+    fn kill(&mut self, members: &[usize]) {
+        members.iter().for_each(|member| self.nodes.kill(&self.names[*member]));
+    }
+
+    async fn write(&mut self, count: usize) {
+        let names =
+            Vec::from_iter((self.written..self.written + count).map(|number| format!("name {number}")));
+        self.written += count;
+        if self.role == Role::Customer {
+            let database = self.nodes.customer();
+            join_all(names.iter().map(|name| create_buyer(&database, name))).await;
+        } else {
+            let database = self.nodes.product();
+            join_all(names.iter().map(|name| register_item(&database, name))).await;
+        }
+    }
+
+    async fn alarm(&self, member: usize, kind: Kind) -> Option<String> {
+        let address = self.nodes.file.find(self.role, &self.names[member]).unwrap().1;
+        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
+        let alarms =
+            AlarmsClient::new(channel).list(ListRequest::default()).await.unwrap().into_inner().alarms;
+        alarms.into_iter().find(|alarm| alarm.kind() == kind).map(|alarm| alarm.detail)
+    }
+
+    async fn until_ready(&self, members: &[usize]) {
+        for name in members.iter().map(|member| &self.names[*member]) {
+            until("ready", async || self.nodes.status(name, false).await.is_some_and(|status| status.ready))
+                .await;
+        }
+    }
+
+    async fn until_unready(&self, member: usize, why: &str) {
+        let status = async || self.nodes.status(&self.names[member], false).await.unwrap_or_default();
+        until(why, async || status().await.not_ready_because.contains(why)).await;
+    }
+}
+
+async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let deadline = deadline();
+    while !is_true().await {
+        assert!(Instant::now() < deadline, "never: {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn an_old_copy_is_shut_out_until_it_is_replaced(role: Role) {
+    let (mut trio, [copied, witness, behind]) = (Trio::new(role), [0, 1, 2]);
+    let data = trio.nodes.file.data_of(&trio.names[copied]);
+    let copy = data.with_extension("copy");
+    trio.start(&[0, 1, 2]);
+    trio.until_ready(&[0, 1, 2]).await;
+    trio.kill(&[copied, behind]);
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    trio.start(&[copied]);
+    trio.write(1).await;
+    trio.kill(&[copied, witness]);
+    trio.nodes.delete_data(&trio.names[copied]);
+    std::fs::rename(copy, data).unwrap();
+
+    trio.start(&[copied, witness]);
+    trio.until_unready(copied, "is an old copy").await;
+    trio.until_unready(witness, "runs on an old copy").await;
+    // These two would be a majority that lacks the write.
+    trio.kill(&[witness]);
+    trio.nodes.signal(&trio.names[copied], "-TERM");
+    trio.nodes.ended(&trio.names[copied]);
+    trio.start(&[copied, behind]);
+    trio.until_unready(behind, "runs on an old copy").await;
+    assert!(trio.alarm(copied, Kind::Damaged).await.unwrap().contains("replace-node"));
+
+    trio.start(&[witness]);
+    trio.write(1).await;
+    trio.kill(&[copied]);
+    trio.nodes.delete_data(&trio.names[copied]);
+    trio.start(&[copied]);
+    trio.until_ready(&[0, 1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_copy_of_a_directory_completes_no_quorum_under_either_protocol() {
+    join_all([Role::Customer, Role::Product].map(an_old_copy_is_shut_out_until_it_is_replaced)).await;
+}
+
+async fn warns_and_refuses_until_there_is_room(role: Role) {
+    let mut trio = Trio::new(role);
+    let data = trio.nodes.file.data_of(&trio.names[2]);
+    let Some(disk) = SmallDisk::mount(&data) else {
+        return crate::skip::skip("mounting a tmpfs needs root");
+    };
+    // Frequent scrubs purge the logs of the other two.
+    trio.nodes.set_cluster_file(&trio.names[2], &trio.nodes.file);
+    let file = trio.nodes.file.to_toml().unwrap() + "\n[history]\nscrub_interval_s = 1\n";
+    std::fs::write(trio.nodes.config(), file).unwrap();
+    trio.start(&[0, 1, 2]);
+    for _ in 0..10 {
+        trio.write(200).await;
+    }
+    trio.until_ready(&[0, 1, 2]).await;
+    assert_eq!(trio.alarm(2, Kind::NoRoom).await, None);
+
+    // An empty snapshot would fit in 12 MiB.
+    disk.nearly_fill((12 << 20) + (128 << 10));
+    until("it warns", async || trio.alarm(2, Kind::NoRoom).await.is_some()).await;
+    trio.until_ready(&[2]).await;
+    trio.kill(&[2]);
+    // A start may free some space.
+    disk.nearly_fill(9 << 20);
+    trio.write(1).await;
+    trio.write(1).await;
+    for name in &trio.names[..2] {
+        let status = async || trio.nodes.status(name, false).await.unwrap();
+        let last = status().await.last;
+        until("the log is purged", async || status().await.first > last).await;
+    }
+    trio.start(&[2]);
+    for part in ["refuses the snapshot", "MiB are free", "needs about", "enlarge the disk"] {
+        trio.until_unready(2, part).await;
+    }
+
+    std::fs::remove_file(disk.ballast()).unwrap();
+    trio.until_ready(&[2]).await;
+    until("the warning ends", async || trio.alarm(2, Kind::NoRoom).await.is_none()).await;
+    trio.kill(&[2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn a_node_without_room_for_a_snapshot_warns_first_and_then_names_its_refusal() {
+    join_all([Role::Customer, Role::Product].map(warns_and_refuses_until_there_is_room)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corruption_that_stops_a_start_is_remembered_although_it_is_gone() {
+    let mut trio = Trio::new(Role::Product);
+    trio.start(&[0]);
+    let (name, data) = (trio.names[0].clone(), trio.nodes.file.data_of(&trio.names[0]));
+    until("it runs", async || trio.nodes.status(&name, false).await.is_some()).await;
+    trio.kill(&[0]);
+    let sound = std::fs::read(data.join("identity")).unwrap();
+    std::fs::write(data.join("identity"), &sound[1..]).unwrap();
+    trio.start(&[0]);
+    assert_eq!(trio.nodes.ended(&name).code(), Some(1));
+    std::fs::write(data.join("identity"), sound).unwrap();
+    trio.start(&[0]);
+    until("it runs", async || trio.nodes.status(&name, false).await.is_some()).await;
+    assert!(trio.alarm(0, Kind::Damaged).await.unwrap().contains("its identity file"));
+}
