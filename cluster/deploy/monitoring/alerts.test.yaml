@@ -196,3 +196,83 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: "No backup has finished in the last 26 hours."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="foreign"}', values: '0x30 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraStoreForeign, eval_time: 30m}
+      - alertname: AgoraStoreForeign
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: foreign}
+            exp_annotations: {summary: "The node's group is not the shop's. `agora health` names the ways out."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="damaged"}', values: '0x30 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraNodeDamaged, eval_time: 30m}
+      - alertname: AgoraNodeDamaged
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: damaged}
+            exp_annotations: {summary: "The node's data is corrupt or an old copy. `agora health` names the remedy."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="deleted"}', values: '0x30 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraDirectoryDeleted, eval_time: 30m}
+      - alertname: AgoraDirectoryDeleted
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: deleted}
+            exp_annotations: {summary: "The node's directory is gone. Run `agora backup` now, and do not restart it."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="stuck"}', values: '0x30 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraNodeStuck, eval_time: 30m}
+      - alertname: AgoraNodeStuck
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: stuck}
+            exp_annotations: {summary: "The node applies nothing. Check its disk."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="no_room"}', values: '0x30 1x30'}
+    alert_rule_test:
+      - {alertname: AgoraNoRoomForSnapshot, eval_time: 30m}
+      - alertname: AgoraNoRoomForSnapshot
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, kind: no_room}
+            exp_annotations: {summary: "The node could not rejoin after a long absence. Free disk space."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_financial_accepts_payments{job="agora"}', values: '1x30 0x30'}
+    alert_rule_test:
+      - {alertname: AgoraPaymentsRefused, eval_time: 30m}
+      - alertname: AgoraPaymentsRefused
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: agora}
+            exp_annotations: {summary: "No member of the ledger takes payments. `agora health` says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_scrub_overdue_seconds', values: '600x30 50000x30'}
+    alert_rule_test:
+      - {alertname: AgoraScrubOverdue, eval_time: 30m}
+      - alertname: AgoraScrubOverdue
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Rot goes unnoticed, and erased data stays on disk. The log says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_log_lines_dropped_total', values: '0x30 0+1x30'}
+    alert_rule_test:
+      - {alertname: AgoraLogLinesDropped, eval_time: 30m}
+      - alertname: AgoraLogLinesDropped
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Standard error is not being read. Check the log collector."}

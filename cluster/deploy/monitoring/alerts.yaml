@@ -20,6 +20,44 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The node runs but does not serve."}
+      - alert: AgoraStoreForeign
+        expr: agora_alarm{kind="foreign"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The node's group is not the shop's. `agora health` names the ways out."}
+      - alert: AgoraNodeDamaged
+        expr: agora_alarm{kind="damaged"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "The node's data is corrupt or an old copy. `agora health` names the remedy."}
+      - alert: AgoraDirectoryDeleted
+        expr: agora_alarm{kind="deleted"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "The node's directory is gone. Run `agora backup` now, and do not restart it."}
+      - alert: AgoraNodeStuck
+        expr: agora_alarm{kind="stuck"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The node applies nothing. Check its disk."}
+      - alert: AgoraNoRoomForSnapshot
+        expr: agora_alarm{kind="no_room"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The node could not rejoin after a long absence. Free disk space."}
+      - alert: AgoraPaymentsRefused
+        expr: max by (job) (agora_financial_accepts_payments) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No member of the ledger takes payments. `agora health` says why."}
+      - alert: AgoraScrubOverdue
+        expr: agora_scrub_overdue_seconds > 12 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Rot goes unnoticed, and erased data stays on disk. The log says why."}
+      - alert: AgoraLogLinesDropped
+        expr: increase(agora_log_lines_dropped_total[15m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Standard error is not being read. Check the log collector."}
       - alert: AgoraFrequentLeaderChanges
         expr: increase(agora_leader_changes_total[15m]) > 5
         for: 5m

@@ -192,7 +192,7 @@ def upgrade(fleet: Fleet, load: Load) -> None:
     fleet.program = fleet.network.program
     for each in (fleet.desk, *fleet.machines.values()):
         each.install_program(fleet.program)
-    for process in fleet.processes("customer", "product", *FRONTENDS, "financial"):
+    for process in fleet.processes("customer", "product", "financial", *FRONTENDS):
         fleet.systemctl("restart", process)
         fleet.wait_healthy()
     load.survived("upgraded, one process at a time")

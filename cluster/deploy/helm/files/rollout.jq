@@ -23,7 +23,8 @@ def names: map(.metadata.name) | join(", ");
   # A stopped pod has no vote to lose, and may need the update to start. But the update must start elsewhere.
   elif $stopped != [] and $stopped - $outdated == [] then $stopped[-1] | step("delete")
   elif $unavailable == [] then $outdated[-1] | step("evict")
-  # All the others are available.
-  elif ($unavailable | length) == 1 and $unavailable - $outdated == [] then $unavailable[0] | step("evict")
+  # All the others are available. Without any, an unready pod may hold the last copy of a deleted directory.
+  elif ($pods | length) > 1 and ($unavailable | length) == 1 and $unavailable - $outdated == [] then
+    $unavailable[0] | step("evict")
   else "wait for \($unavailable | names) to be available"
   end
