@@ -6,7 +6,7 @@ use std::error::Error;
 use std::io;
 use std::time::Duration;
 
-use agora_db_client::internal::ShopView;
+use agora_db_client::internal::{STATUS_BYTES_MAX, ShopView};
 use agora_db_client::{Database, Options, Schema};
 use agora_net::{Credentials, Dialer, HostPort, Validity};
 use agora_process::internal::ClusterConfig;
@@ -162,7 +162,8 @@ impl Prober {
         role: Role,
         address: &HostPort,
     ) -> Result<Option<Description>, String> {
-        let mut client = ShopClient::new(self.channel(role, address)?);
+        let mut client =
+            ShopClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
         match call(PROBE_TIMEOUT, client.describe(DescribeRequest::default())).await? {
             Err(status) if is_unknown_call(&status) => Ok(None),
             Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => Ok(None),
@@ -173,7 +174,8 @@ impl Prober {
     /// A node's alarms. One that predates the call has none.
     #[doc(hidden)]
     pub async fn alarms(&self, role: Role, address: &HostPort) -> Result<Vec<Alarm>, String> {
-        let mut client = AlarmsClient::new(self.channel(role, address)?);
+        let mut client =
+            AlarmsClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
         match call(PROBE_TIMEOUT, client.list(ListRequest::default())).await? {
             Ok(reply) => Ok(Alarm::shown(reply.alarms)),
             Err(status) if is_unknown_call(&status) => Ok(Vec::new()),
@@ -305,7 +307,8 @@ impl Prober {
         role: Role,
         address: &HostPort,
     ) -> Result<Option<ProbeWriteReply>, String> {
-        let mut client = DiagnosticsClient::new(self.channel(role, address)?);
+        let mut client =
+            DiagnosticsClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
         match call(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await? {
             Err(status) if is_unknown_call(&status) => Ok(None),
             reply => reply.map(Some).map_err(|status| describe(&status)),
@@ -391,7 +394,7 @@ impl Prober {
 
 /// The members that the node behind a channel knows of. The timeout is for each call.
 pub async fn reported_members(channel: Channel, timeout: Duration) -> Option<Vec<RaftMember>> {
-    let mut client = DatabaseClient::new(channel.clone());
+    let mut client = DatabaseClient::new(channel.clone()).max_decoding_message_size(STATUS_BYTES_MAX);
     match call(timeout, client.status(StatusRequest::default())).await.ok()?.ok()?.group? {
         Group::Raft(raft) => Some(raft.members),
         Group::Broadcast(_) => Some(inspect(channel, timeout).await?.members),
@@ -399,7 +402,8 @@ pub async fn reported_members(channel: Channel, timeout: Duration) -> Option<Vec
 }
 
 async fn inspect(channel: Channel, timeout: Duration) -> Option<Inspection> {
-    call(timeout, DiagnosticsClient::new(channel).inspect(InspectRequest {})).await.ok()?.ok()
+    let mut client = DiagnosticsClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
+    call(timeout, client.inspect(InspectRequest {})).await.ok()?.ok()
 }
 
 /// With TLS, a node takes a call that it does not know for one of its peers'.

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::connector::Connector;
+use crate::connector::{Connector, STATUS_BYTES_MAX};
 use crate::leader::{POLL_TIMEOUT, group_status};
 use crate::node::{Health, Node};
 use crate::nodes::{FollowedGroup, Nodes};
@@ -81,6 +81,6 @@ fn next_node(nodes: &Nodes, turn: usize, connector: &Connector) -> Option<(usize
 
 /// `None` also for an older release, whose group can't have been resized.
 async fn inspect(channel: Channel) -> Option<Inspection> {
-    let mut client = DiagnosticsClient::new(channel);
+    let mut client = DiagnosticsClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
     Some(timeout(POLL_TIMEOUT, client.inspect(InspectRequest {})).await.ok()?.ok()?.into_inner())
 }

@@ -8,6 +8,9 @@ use tonic::transport::Endpoint;
 
 use crate::shop_view::ShopView;
 
+/// The limit of a node's status and of its like. Their lists can grow fiftyfold as they are decoded.
+pub const STATUS_BYTES_MAX: usize = 256 << 10;
+
 /// The HTTP/2 keep-alive interval and timeout, which detect a dead host.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// Far above the bytes in flight, so that flow control does not throttle the pipeline.

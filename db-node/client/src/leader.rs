@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::connector::Connector;
+use crate::connector::{Connector, STATUS_BYTES_MAX};
 use crate::node::{Health, Node};
 use crate::nodes::{FollowedGroup, Nodes};
 
@@ -148,7 +148,7 @@ async fn raft_status(channel: Channel) -> Option<RaftStatus> {
 
 /// The group part of a node's status, if it answers.
 pub(crate) async fn group_status(channel: Channel) -> Option<Group> {
-    let mut client = DatabaseClient::new(channel);
+    let mut client = DatabaseClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
     let polled = client.status(StatusRequest::default());
     tokio::time::timeout(POLL_TIMEOUT, polled).await.ok()?.ok()?.into_inner().group
 }

@@ -4,8 +4,9 @@
 //! call at another node when one is unavailable, down or slow. Retries are safe because every command has an
 //! idempotency key or is idempotent by design. It does not interpret the calls.
 //!
-//! - `database`: the public API and the retry loop.
+//! - `database`: the public API.
 //! - `operations`: typed wrappers for the operator's commands and the signing keys.
+//! - `group`: the retry loop.
 //! - `attempts`: the retry state of one call, and how it fails.
 //! - `routing`: node selection.
 //! - `rivals`, `shop_view`: which nodes are the shop's, as a rule and as applied to running clients.
@@ -25,6 +26,7 @@ mod database;
 mod detector;
 #[cfg(test)]
 mod failover_tests;
+mod group;
 mod leader;
 mod node;
 mod nodes;
@@ -47,6 +49,7 @@ pub use schema::{Commands, Schema};
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::connector::STATUS_BYTES_MAX;
     pub use crate::operations::{
         any_purchase, last_backup, record_backup, rotate_signing_key, set_disabled, signing_keys,
     };

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::connector::STATUS_BYTES_MAX;
 use crate::node::Node;
 use crate::nodes::Nodes;
 use crate::rivals::{Answer, Choice, Heard, Verdict};
@@ -77,7 +78,8 @@ impl ShopView {
 
 /// Asks a node which group and shop it belongs to.
 pub async fn describe(channel: Channel) -> Answer {
-    match ShopClient::new(channel).describe(DescribeRequest::default()).await {
+    let mut client = ShopClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
+    match client.describe(DescribeRequest::default()).await {
         Ok(described) => Answer::Described(Box::new(described.into_inner())),
         Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Answer::Older,
         Err(_) => Answer::Silent,

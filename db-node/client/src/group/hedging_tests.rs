@@ -2,14 +2,15 @@
 
 use std::net::SocketAddr;
 
-use agora_proto::common::Refusal;
+use agora_proto::common::{Code, Refusal};
 use agora_proto::database::{Failure, Reply, failure, reply};
 use agora_proto::product;
+use prost::Message;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 use super::*;
-use crate::Product;
+use crate::{Database, Product};
 
 const MS: Duration = Duration::from_millis(1);
 
