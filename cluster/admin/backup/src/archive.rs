@@ -108,8 +108,12 @@ fn read_batch(section: &mut impl BufRead) -> anyhow::Result<Option<Records>> {
     ensure!(length <= BATCH_BYTES_MAX, "a batch of {length} bytes exceeds the limit of {BATCH_BYTES_MAX}");
     let mut body = vec![0; length];
     section.read_exact(&mut body).context("a batch is truncated")?;
+    decode_batch(body.into()).map(Some)
+}
+
+pub(crate) fn decode_batch(body: Bytes) -> anyhow::Result<Records> {
     check_lists(&body, &[List::new("records", &[1], BATCH_RECORDS_MAX)]).map_err(anyhow::Error::msg)?;
-    Ok(Some(Records::decode(Bytes::from(body))?))
+    Ok(Records::decode(body)?)
 }
 
 fn check_header(input: &mut impl Read) -> anyhow::Result<()> {

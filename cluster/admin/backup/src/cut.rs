@@ -19,18 +19,16 @@ use agora_db_node::service::HOLD_MAX;
 use agora_ledger::internal::SNAPSHOT_PATH;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
-use agora_proto::admin::snapshot_part::Part;
-use agora_proto::admin::{Drained, HoldRequest, SnapshotPart, Transfer};
+use agora_proto::admin::{Drained, HoldRequest};
 use agora_proto::shop::{HEADER, Wanted};
-use agora_proto::snapshot::Records;
 use anyhow::{Context, anyhow, bail, ensure};
-use futures::channel::mpsc;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 use tonic::Streaming;
 
-use crate::nodes::{Node, Nodes, PROBE_TIMEOUT, failed};
+use crate::nodes::{Node, Nodes, PROBE_TIMEOUT};
+use crate::pinned::Pinned;
 
 const FIRST_HOLD: Duration = Duration::from_millis(200);
 /// The hold doubles after this many attempts have outlasted it: then the network is slow, and not just one attempt.
@@ -172,53 +170,6 @@ async fn succeeds(request: reqwest::RequestBuilder) -> anyhow::Result<()> {
 
 fn unavailable(error: reqwest::Error) -> anyhow::Error {
     anyhow!("the financial service is unavailable: {}", anyhow!(error).root_cause())
-}
-
-/// A snapshot that a node keeps until this is dropped.
-pub(crate) struct Pinned {
-    node: String,
-    start: Option<mpsc::Sender<Transfer>>,
-    parts: Streaming<SnapshotPart>,
-    received: u64,
-}
-
-impl Pinned {
-    async fn at(node: &Node) -> anyhow::Result<(u64, Pinned)> {
-        let (start, requests) = mpsc::channel(1);
-        let parts = node.admin().snapshot(requests).await.map_err(|status| failed(node.name(), &status))?;
-        let mut pinned =
-            Pinned { node: node.name().into(), start: Some(start), parts: parts.into_inner(), received: 0 };
-        match pinned.next_part().await? {
-            Part::Pinned(position) => Ok((position.applied, pinned)),
-            _ => bail!("{}: its snapshot has no position", pinned.node),
-        }
-    }
-
-    /// `None` once all records have arrived.
-    pub(crate) async fn next_batch(&mut self) -> anyhow::Result<Option<Records>> {
-        if let Some(mut start) = self.start.take() {
-            // If the stream is broken, reading from it gives the cause.
-            let _ = start.try_send(Transfer {});
-        }
-        match self.next_part().await? {
-            Part::Records(batch) => {
-                self.received += batch.records.len() as u64;
-                Ok(Some(batch))
-            }
-            Part::End(sent) => {
-                ensure!(sent == self.received, "{}: {} of {sent} records arrived", self.node, self.received);
-                Ok(None)
-            }
-            Part::Pinned(_) => bail!("{}: its snapshot has two positions", self.node),
-        }
-    }
-
-    async fn next_part(&mut self) -> anyhow::Result<Part> {
-        let message = self.parts.message().await.map_err(|status| failed(&self.node, &status))?;
-        message
-            .and_then(|message| message.part)
-            .with_context(|| format!("{}: its snapshot ended early", self.node))
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Hot backup, restore, audit and export, all based on a consistent cut of a cluster's three stores.
 //!
 //! - `nodes`: finds the database nodes that can serve a cut;
+//! - `pinned`: one node's snapshot, as a stream of records;
 //! - `cut`: pins the three stores at one consistent point;
 //! - `transfer`, `create`, `partial`: stream a cut into an archive;
 //! - `archive`: the file format;
@@ -19,6 +20,7 @@ mod cut;
 mod export;
 mod nodes;
 mod partial;
+mod pinned;
 mod rebuild;
 mod restore;
 mod transfer;

@@ -15,15 +15,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::archive::BATCH_BYTES_MAX;
-
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Once one node has answered, the others get this long, plus the time that it took. A frozen one is left out.
 const STRAGGLER_GRACE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Node {
     identity: BarrierRequest,
-    channel: Channel,
+    pub channel: Channel,
 }
 
 impl Node {
@@ -48,7 +46,7 @@ impl Node {
     }
 
     pub(crate) fn admin(&self) -> AdminClient<Channel> {
-        AdminClient::new(self.channel.clone()).max_decoding_message_size(BATCH_BYTES_MAX)
+        AdminClient::new(self.channel.clone())
     }
 
     /// The applied position after a linearizable read.
