@@ -35,7 +35,7 @@ const LINES: TableId = TableId(18);
 const REFUNDS: TableId = TableId(19);
 const ERASURES: TableId = TableId(20);
 
-/// The history tables whose removed rows must leave the disk soon. Stored answers show carts.
+/// The history tables whose removed or overwritten rows must leave the disk soon. Stored answers show carts.
 pub const PERSONAL_HISTORY: [TableId; 2] = [ANSWERS, ADDRESSES];
 
 /// The customer database.

@@ -5,6 +5,7 @@
 //! wrong clock only causes an empty sweep.
 
 use agora_machine::Timestamp;
+use agora_machine::internal::IDENTITY;
 use agora_proto::limits::ANSWER_KEPT;
 use agora_proto::v1::customer::{Command, Done, Sweep, command, response::Body};
 use bytes::Bytes;
@@ -13,16 +14,27 @@ use prost::Message;
 use crate::limits::{SWEEP_MAX, TIME_LAG_PROPOSED, ms};
 use crate::state::CustomerDb;
 
+/// A busy shop drops the record of an expired response within this time, and needs no sweep for it.
+const ERASURE_DELAY_MS: u64 = 60_000;
+
 impl CustomerDb {
     pub(crate) fn sweep(&mut self, now: Timestamp) -> Body {
         let mut left = SWEEP_MAX;
         left = left.saturating_sub(self.end_expired_sessions(now, left));
         left = left.saturating_sub(self.answers.forget_older(now, ms(ANSWER_KEPT), left));
+        if self.erases_responses() {
+            self.answers.erase_expired_responses();
+        }
         self.purchases.expire(now, left);
         self.erase_addresses(SWEEP_MAX);
         self.security.throttle.expire(now, SWEEP_MAX);
         self.system.sweep(now, SWEEP_MAX);
         Body::Done(Done {})
+    }
+
+    /// Stored responses show carts, which must not outlast a closed account.
+    fn erases_responses(&self) -> bool {
+        self.system.cluster().version >= IDENTITY
     }
 
     /// A sweep command, if rows have expired or log time lags while a lease is pending. Leases would
@@ -31,6 +43,8 @@ impl CustomerDb {
         let now = self.clock.now().max(local_now);
         let any_expired = self.sessions.any_expired(now)
             || self.answers.any_older(now, ms(ANSWER_KEPT))
+            || self.erases_responses()
+                && self.answers.any_unerased_older(now, ms(ANSWER_KEPT) + ERASURE_DELAY_MS)
             || self.purchases.any_expired(now)
             || !self.orders.erasures.is_empty()
             || self.system.is_sweep_due(now);

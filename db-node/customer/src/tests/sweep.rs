@@ -117,3 +117,32 @@ fn only_settled_aborts_are_swept() {
     subject.run(sweep()).unwrap();
     assert_eq!(get(&subject, 3).unwrap_err().code(), Code::PurchaseNotFound);
 }
+
+#[test]
+fn no_record_of_a_quiet_shop_keeps_the_cart_in_an_expired_response() {
+    // Enough later calls seal the response's run, and keep it from being dropped.
+    for (version, later_calls, is_kept) in [(8, 0, true), (9, 0, false), (9, 200, false)] {
+        let mut subject = Subject::with_buyer().at_version(version);
+        let idle = |subject: &mut Subject, hours| {
+            for _ in 0..6 * hours {
+                subject.now += HOUR_MS / 6;
+                while let Some(sweep) = subject.db.maintenance(Timestamp(subject.now)) {
+                    subject.db.apply(Timestamp(subject.now), &sweep);
+                }
+            }
+        };
+        let item = item(0x51_7a39_c4e6);
+        let bytes = item.unwrap().encode_to_vec();
+        let is_stored =
+            |db: &CustomerDb| db.records().any(|it| it.value.windows(bytes.len()).any(|it| it == bytes));
+        let add = AddToCart { token_hash: token(1), item, quantity: 1, available: Some(1) };
+        subject.run_as(key(0, 0), Change::AddToCart(add)).unwrap();
+        idle(&mut subject, 23);
+        assert!(is_stored(&subject.db), "a retry needs it");
+        for n in 1..=later_calls {
+            subject.run_as(key(n, 0), account(Role::Buyer, &format!("buyer{n}"))).unwrap();
+        }
+        idle(&mut subject, 2);
+        assert_eq!(is_stored(&subject.db), is_kept, "version {version}, {later_calls} later calls");
+    }
+}

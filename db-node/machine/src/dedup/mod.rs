@@ -198,9 +198,41 @@ impl Answers {
         self.front = if first < last { self.sealed(first) } else { Bytes::new() };
     }
 
+    fn first_run(&self) -> &[u8] {
+        if self.queue.first == self.queue.last { self.open.bytes() } else { &self.front }
+    }
+
     fn oldest(&self) -> Option<Row<'_>> {
-        let run = if self.queue.first == self.queue.last { self.open.bytes() } else { &self.front };
-        run::row(run, self.queue.oldest)
+        run::row(self.first_run(), self.queue.oldest)
+    }
+
+    /// The expired entries whose responses are still in a record.
+    fn unerased(&self) -> impl Iterator<Item = Row<'_>> {
+        let expired = run::rows(self.first_run()).take_while(|row| row.end <= self.queue.oldest);
+        expired.filter(|row| row.response.iter().any(|byte| *byte != 0))
+    }
+
+    /// Whether a record holds the response of an expired entry that is older than `kept_ms`.
+    #[doc(hidden)]
+    pub fn any_unerased_older(&self, now: Timestamp, kept_ms: u64) -> bool {
+        self.unerased().next().is_some_and(|row| row.at_ms.saturating_add(kept_ms) < now.0)
+    }
+
+    /// Overwrites the responses of expired entries with zeros. A run is dropped only once it is full and has expired as
+    /// a whole, which may never happen in a quiet shop.
+    #[doc(hidden)]
+    pub fn erase_expired_responses(&mut self) {
+        let mut erased = self.first_run().to_vec();
+        self.unerased().for_each(|row| erased[row.end - row.response.len()..row.end].fill(0));
+        if erased == self.first_run() {
+            return;
+        }
+        if self.queue.first == self.queue.last {
+            (self.open, self.is_dirty) = (OpenRun::of(&erased), true);
+        } else {
+            self.runs.put(&self.run_key(self.queue.first), Some(&erased));
+            self.front = erased.into();
+        }
     }
 
     /// The number of entries.

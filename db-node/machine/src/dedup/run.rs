@@ -61,13 +61,13 @@ pub(super) fn begins_row(run: &[u8], offset: usize) -> bool {
     ends(run).any(|end| end == offset) && offset < run.len() || offset == HEADER_BYTES
 }
 
+pub(super) fn rows(run: &[u8]) -> impl Iterator<Item = Row<'_>> {
+    std::iter::successors(row(run, HEADER_BYTES), |before| row(run, before.end))
+}
+
 /// Where each row ends.
 fn ends(run: &[u8]) -> impl Iterator<Item = usize> {
-    let mut at = HEADER_BYTES;
-    std::iter::from_fn(move || {
-        at = row(run, at)?.end;
-        Some(at)
-    })
+    rows(run).map(|row| row.end)
 }
 
 /// Validates a run and returns its row count. A run has at least one row and no trailing bytes.

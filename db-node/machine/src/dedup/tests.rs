@@ -152,6 +152,7 @@ enum Step {
         kept_ms: u8,
         most: u8,
     },
+    Erase,
     /// Reloads the table from its records.
     Save,
     /// Reloads it from the history store alone.
@@ -162,6 +163,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         8 => (0..400_u64, 0..600_u16).prop_map(|(key, bytes)| Step::Remember { key, bytes }),
         2 => (any::<u8>(), any::<u8>()).prop_map(|(kept_ms, most)| Step::Forget { kept_ms, most }),
+        1 => Just(Step::Erase),
         1 => Just(Step::Save),
         1 => Just(Step::Flush),
     ];
@@ -232,6 +234,10 @@ proptest! {
                 Step::Forget { kept_ms, most } => {
                     let forgotten = answers.forget_older(Timestamp(now), kept_ms.into(), most.into());
                     prop_assert_eq!(forgotten, model.forget(now, kept_ms.into(), most.into()));
+                }
+                Step::Erase => {
+                    answers.erase_expired_responses();
+                    prop_assert!(!answers.any_unerased_older(Timestamp(now), 0));
                 }
                 Step::Save => {
                     save(&mut answers, &mut store);

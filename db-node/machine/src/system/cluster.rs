@@ -12,7 +12,8 @@ pub const FIRST_CLUSTER_VERSION: u32 = 2;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
 pub const CLUSTER_VERSION: u32 = IDENTITY;
-/// Adds the shop's identity, and erases the address of a purchase that completes after its parties have left.
+/// Adds the shop's identity. Erases expired responses, and the address of a purchase that completes after its parties
+/// have left.
 pub const IDENTITY: u32 = 9;
 /// Adds delivery addresses, shipping, refunds, item details and category names.
 pub const ORDERS: u32 = 8;

@@ -182,7 +182,7 @@ impl HistoryDb {
         self.with_files(|engine| engine.verify(pace))
     }
 
-    /// Rids the files of the rows that were removed from a table. It waits for the open snapshots to be dropped.
+    /// Rids the files of a table's removed and overwritten rows. It waits for the open snapshots to be dropped.
     #[doc(hidden)]
     pub fn erase(&self, table: u8, pace: Pace<'_>) -> Result<(), StorageError> {
         self.with_files(|engine| engine.erase(table, pace))

@@ -83,10 +83,7 @@ impl Engine {
         let Some(keyspace) = self.latest(table).map(|reader| reader.keyspace) else { return Ok(()) };
         // A rewrite keeps the rows that a snapshot sees.
         self.wait_for_readers(pace)?;
-        // A removed row is on the disk no longer than its tombstone.
-        if keyspace.tree.tombstone_count() == 0 {
-            return Ok(());
-        }
+        // An overwritten value leaves no tombstone, so nothing tells whether a table needs this.
         self.check_rewritable(&keyspace)?;
         // A file's last holder deletes it. fjall would delete them all at once, under a lock that reads need.
         let replaced: Vec<_> = keyspace.tree.current_version().iter_tables().cloned().collect();

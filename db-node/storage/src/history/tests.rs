@@ -170,6 +170,21 @@ fn erasing_rewrites_only_the_named_table() {
 }
 
 #[test]
+fn erasing_drops_an_overwritten_value() {
+    let root = tempfile::tempdir().unwrap();
+    let db = HistoryDb::create(&state(root.path()));
+    let is_stored = |mark| {
+        let has_it = |file| fs::read(file).unwrap().windows(64).any(|it| it == value(0, mark, 64));
+        files(&db.path().join("keyspaces/1/tables")).into_iter().any(has_it)
+    };
+    write(&db, 0..1, 1, 64);
+    write(&db, 0..1, 2, 64);
+    assert_eq!([1, 2].map(is_stored), [true, true]);
+    db.erase(TABLE, &mut || true).unwrap();
+    assert_eq!([1, 2].map(is_stored), [false, true]);
+}
+
+#[test]
 fn a_failed_rewrite_is_not_repeated() {
     let root = tempfile::tempdir().unwrap();
     let db = HistoryDb::create(&state(root.path()));
