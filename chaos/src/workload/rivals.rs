@@ -75,7 +75,12 @@ impl Actor for Rival {
             let rng = &mut buyer.driver.rng;
             let item = items.choose(rng).copied().unwrap_or_default();
             match rng.random_range(0..100) {
-                0..12 => seller.change_price(item, Cents(rng.random_range(1..=10_000))).await,
+                0..6 => {
+                    seller.change_price(item, Cents(rng.random_range(1..=10_000))).await;
+                    // A replica lags by less than a think time, so a stale read shows best right after a write.
+                    buyer.call(&BuyerCall::Item(item)).await
+                }
+                6..12 => seller.change_price(item, Cents(rng.random_range(1..=10_000))).await,
                 12..28 => seller.change_units(item, *[-7, -3, -1, 1, 2, 5].choose(rng).unwrap_or(&1)).await,
                 28..45 => buyer.call(&BuyerCall::Item(item)).await,
                 45..50 => seller.list().await,

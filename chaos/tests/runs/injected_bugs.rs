@@ -84,8 +84,8 @@ fn run_sabotaged(
     more: &[&str],
 ) -> (Option<i32>, String, Value) {
     let directory = tempfile::tempdir().unwrap();
-    // Beside another cluster, one behind link proxies makes too few calls to meet a bug.
-    let _permit = if plan == "partitions" { Permit::exclusive() } else { Permit::shared() };
+    // Beside another cluster, the clients make too few calls to meet a follower while it lags.
+    let _permit = if bug == Some("stale-reads") { Permit::exclusive() } else { Permit::shared() };
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .env("AGORA_SABOTAGE", bug.unwrap_or_default())
         .args([
@@ -117,7 +117,7 @@ fn run_sabotaged(
 #[test]
 #[ignore = "slow"]
 fn stale_reads_are_found_within_twenty_seconds() {
-    assert_detected("stale-reads", "partitions", 20, &["prices", "units", "votes"]);
+    assert_detected("stale-reads", "leaders", 20, &["prices", "units", "votes"]);
 }
 
 #[test]
