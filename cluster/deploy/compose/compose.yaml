@@ -26,6 +26,8 @@ x-server: &server
     start_period: 10m
 x-member: &member
   <<: *server
+  # With all its files open, a node can still be backed up after its directory was deleted.
+  ulimits: {nofile: 65536}
   # The command is `serve NAME ...`.
   entrypoint: [sh, -ec, 'sh /etc/agora/check-volume.sh "$$2"; exec agora "$$@"', sh]
 
