@@ -146,10 +146,12 @@ async fn warns_and_refuses_until_there_is_room(role: Role) {
     disk.nearly_fill(9 << 20);
     trio.write(1).await;
     trio.write(1).await;
+    // A plain status may be from before these writes. One with a checksum is current, and one of the two has applied them.
+    let current = join_all(trio.names[..2].iter().map(|name| trio.nodes.status(name, true))).await;
+    let missed = current.into_iter().map(|status| status.unwrap().applied).max().unwrap();
     for name in &trio.names[..2] {
         let status = async || trio.nodes.status(name, false).await.unwrap();
-        let last = status().await.last;
-        until("the log is purged", async || status().await.first > last).await;
+        until("the log is purged", async || status().await.first > missed).await;
     }
     trio.start(&[2]);
     for part in ["refuses the snapshot", "MiB are free", "needs about", "enlarge the disk"] {
