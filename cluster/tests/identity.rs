@@ -211,6 +211,10 @@ async fn commands_pass_over_a_stray_node_and_replace_it() {
     for _ in 0..2 {
         shop.run("add-node product", 0, "added as a voter");
     }
+    // A frontend asks for new members once a second. Until then it knows only the node that is about to be wiped.
+    for name in ["seller-1", "buyer-1"] {
+        until("it knows the members", || done(&["logs", name], &shop.file.data).contains("product-3"));
+    }
     for name in ["product-1", "product-2", "product-3"] {
         done(&["kill", name], &shop.file.data);
     }
