@@ -267,7 +267,7 @@ impl Recording {
     ) {
         let is_broken = self.checks.iter().any(Check::broken);
         let within = if is_broken { FINISH_BROKEN_WITHIN } else { arguments.finish_within() };
-        let unhealthy = match testbed.cluster.wait_ready(within).await {
+        let mut unhealthy = match testbed.cluster.wait_ready(within).await {
             Ok(()) => None,
             Err(error) if error.is_of_process() => Some(error.to_string()),
             Err(error) => {
@@ -275,8 +275,10 @@ impl Recording {
                 return;
             }
         };
-        if let (Some(mut workload), None) = (workload, &unhealthy) {
-            workload.look_back().await;
+        if let (Some(mut workload), None) = (workload, &unhealthy)
+            && !workload.look_back_within(arguments.ready_within()).await
+        {
+            unhealthy = Some("all processes are ready, but a client's final reads get no answer".into());
         }
         let converge_within =
             if is_broken || unhealthy.is_some() { CONVERGE_BROKEN_WITHIN } else { CONVERGE_WITHIN };

@@ -151,8 +151,21 @@ impl Workload {
 
     /// Makes final reads of the session carts and saved carts, which only the clients can see.
     pub async fn look_back(&mut self) {
+        self.look_back_within(Duration::MAX).await;
+    }
+
+    /// The same, but returns false at the first client that takes longer than `limit`. Each of the others would wait
+    /// for minutes too.
+    pub(crate) async fn look_back_within(&mut self, limit: Duration) -> bool {
         for actor in &mut self.actors {
-            actor.look_back().await;
+            let mut reading = actor.look_back();
+            if tokio::time::timeout(limit, &mut reading).await.is_err() {
+                self.give_up.cancel();
+                // It still has to record its call in flight.
+                reading.await;
+                return false;
+            }
         }
+        true
     }
 }
