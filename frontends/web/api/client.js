@@ -1,6 +1,6 @@
 // Calls of the REST API in the current session.
 
-import { send } from "./failover.js";
+import { send, sendPoll } from "./failover.js";
 import { codeOf, Problem } from "./problem.js";
 import { Stored, session } from "./storage.js";
 
@@ -34,12 +34,35 @@ export async function call(method, path, content, key) {
   } catch (error) {
     if (needsKey && key && error instanceof Problem && (error.uncertain || !error.status))
       unresolved = { request, key };
-    const user = session.get();
-    if (codeOf(error) === "invalid_session" && user && user.token === token) {
-      session.set({ ...user, token: "" });
-      dispatchEvent(new Event("sessionchange"));
-    }
+    noteExpiry(error, token);
     throw error;
+  }
+}
+
+/**
+ * One long poll, which the caller repeats.
+ * @param {string} path
+ * @param {Record<string, string>} query
+ * @param {number} seconds how long the frontend may wait
+ * @param {AbortSignal} signal
+ */
+export async function poll(path, query, seconds, signal) {
+  const token = session.get()?.token;
+  const url = `v1${path}?${new URLSearchParams({ ...query, wait: String(seconds) })}`;
+  try {
+    return await sendPoll(url, { headers: { Authorization: `Bearer ${token}` }, signal }, seconds * 1000);
+  } catch (error) {
+    noteExpiry(error, token);
+    throw error;
+  }
+}
+
+/** @type {(error: unknown, token?: string) => void} */
+function noteExpiry(error, token) {
+  const user = session.get();
+  if (codeOf(error) === "invalid_session" && user && user.token === token) {
+    session.set({ ...user, token: "" });
+    dispatchEvent(new Event("sessionchange"));
   }
 }
 

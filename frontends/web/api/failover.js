@@ -13,12 +13,14 @@ const siblings = document.documentElement.dataset.frontends?.split(" ") ?? [];
 export const isDirect = siblings.includes(location.origin);
 const frontends = isDirect ? siblings : [location.href];
 let preferred = Math.max(0, frontends.indexOf(location.origin));
+/** Polls fail over on their own, so that a frontend without the feed keeps the user's calls. */
+let polled = preferred;
 
 /** The page replaces `report` to show the connection's state. */
 export const connection = { report: (/** @type {string} */ _state) => {} };
 
 /** @param {number} ms */
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /**
  * @param {string} path
@@ -31,11 +33,11 @@ export async function send(path, request) {
     const index = preferred;
     // If every frontend missed its probe, the network may just be slow.
     const probeMs = PROBE_MS * Math.ceil(attempts / frontends.length);
-    const { status, body, retryAfterMs } = await attempt(frontends[index], path, request, probeMs);
+    const { status, body, retryAfterMs } = await attempt(frontends[index], path, request, { probeMs });
     if (status > 0 && status <= 500 && !(status === 429 && attempts < 3)) {
       connection.report(`Connected to ${new URL(frontends[index]).host}`);
       if (status < 300) return body;
-      const problem = new Problem({ code: "", detail: `the server answered ${status}`, ...body, status });
+      const problem = problemOf(status, body);
       problem.uncertain = uncertain || status === 500;
       throw problem;
     }
@@ -52,15 +54,34 @@ export async function send(path, request) {
 }
 
 /**
+ * One attempt of a read in the background, which the frontend may hold for `waitMs`. It leaves the connection's
+ * state alone. After a failure, the next one goes to the next frontend.
+ * @param {string} path
+ * @param {RequestInit} request
+ * @param {number} waitMs
+ */
+export async function sendPoll(path, request, waitMs) {
+  const { status, body } = await attempt(frontends[polled], path, request, { waitMs });
+  if (status === 200) return body;
+  if (!request.signal?.aborted) polled = (polled + 1) % frontends.length;
+  throw problemOf(status, body);
+}
+
+/** @type {(status: number, body?: object) => Problem} */
+const problemOf = (status, body) =>
+  new Problem({ code: "", detail: `the server answered ${status}`, ...body, status });
+
+/**
  * Status 0 means that no complete response came.
  * @param {string} frontend
  * @param {string} path
  * @param {RequestInit} request
- * @param {number} probeMs
+ * @param {{probeMs?: number, waitMs?: number}} timing without `probeMs`, the frontend is not probed
  */
-async function attempt(frontend, path, request, probeMs) {
+async function attempt(frontend, path, request, { probeMs = 0, waitMs = 0 }) {
   const controller = new AbortController();
   const abort = () => controller.abort();
+  request.signal?.addEventListener("abort", abort);
   // A frozen process keeps its connections open, so only a probe tells it from a slow purchase.
   const probe = () =>
     fetch(new URL("healthz", frontend), { cache: "no-store", signal: AbortSignal.timeout(probeMs) }).catch(
@@ -68,8 +89,10 @@ async function attempt(frontend, path, request, probeMs) {
     );
   // An upload may itself delay the probe.
   const probing =
-    frontends.length > 1 && !(request.body instanceof Blob) ? setInterval(probe, probeMs) : undefined;
-  const timeout = setTimeout(abort, ATTEMPT_MS);
+    probeMs && frontends.length > 1 && !(request.body instanceof Blob)
+      ? setInterval(probe, probeMs)
+      : undefined;
+  const timeout = setTimeout(abort, waitMs + ATTEMPT_MS);
   try {
     const response = await fetch(new URL(path, frontend), {
       ...request,
@@ -87,5 +110,6 @@ async function attempt(frontend, path, request, probeMs) {
   } finally {
     clearInterval(probing);
     clearTimeout(timeout);
+    request.signal?.removeEventListener("abort", abort);
   }
 }

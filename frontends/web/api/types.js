@@ -12,10 +12,11 @@
  * @typedef {{lines: (Line & {available: number})[], total: string, saved_version: number}} Cart
  * @typedef {Partial<Record<"name" | "street" | "city" | "postal_code" | "region" | "country" | "contact", string>>} Address
  * @typedef {"paid" | "shipped" | "cancelled" | "refunded"} Status
- * @typedef {Line & {status?: Status, tracking?: string, refund_pending?: boolean}} OrderLine
+ * @typedef {Line & {sku?: string, status?: Status, tracking?: string, refund_pending?: boolean}} OrderLine
  * @typedef {{purchase_id: string, at: string, ship_to?: Address}} Order
- * @typedef {Order & {lines: OrderLine[], total: string}} Purchase
- * @typedef {Order & OrderLine & {buyer_name: string, sku?: string}} Sale
+ * @typedef {Order & {lines: OrderLine[], total: string, refunded?: string}} Purchase
+ * @typedef {Order & OrderLine & {buyer_name: string}} Sale
+ * @typedef {{type: `sale.${Status}`, purchase_id: string}} SaleEvent
  */
 
 export {};

@@ -23,7 +23,7 @@ export async function search(query) {
   return [title("Browse"), filters(query, named), ...found];
 }
 
-/** @type {import("../ui/router.js").View} */
+/** @param {Record<string, string>} query */
 async function results(query) {
   try {
     const { entries, cursor } = await list("items", { ...query, limit: "24" });

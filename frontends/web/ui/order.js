@@ -4,12 +4,16 @@
 import { call } from "../api/client.js";
 import { codeOf } from "../api/problem.js";
 import { box, h, hint } from "./dom.js";
-import { capitalized, date } from "./format.js";
+import { capitalized, date, money } from "./format.js";
 import { explain } from "./messages.js";
 
 /** @param {Order} order */
 export const orderHeading = ({ purchase_id, at }) =>
   box("row spread tight", h("h2", {}, date(at)), hint(`Order ${purchase_id.slice(0, 8)}`));
+
+/** @param {OrderLine} line */
+export const lineFacts = ({ quantity, price, sku, item_id }) =>
+  hint(`${quantity} × ${money(price)} · ${sku ? `SKU ${sku}` : `Item ${item_id}`}`);
 
 /** @param {OrderLine} line */
 export const lineStatus = ({ status = "paid", tracking, refund_pending }) =>

@@ -2,7 +2,8 @@
 
 /**
  * @import {Child} from "./dom.js"
- * @typedef {(query: Record<string, string>) => Promise<Child[]>} View
+ * @typedef {(query: Record<string, string>, left: AbortSignal) => Promise<Child[]>} View
+ *   `left` is aborted when the view is loaded again, or another one is.
  */
 
 export function route() {

@@ -24,7 +24,7 @@ import { href, refresh, route } from "./router.js";
 
 const header = h("header");
 const main = h("main");
-let renders = 0;
+let rendering = new AbortController();
 /** @type {number | undefined} The user for whom the view was loaded. */
 let viewer;
 
@@ -57,20 +57,22 @@ export function start(app) {
 
 /** @param {App} app */
 async function render(app) {
-  const current = ++renders;
+  rendering.abort();
+  rendering = new AbortController();
+  const left = rendering.signal;
   const focused = document.activeElement?.id;
   viewer = isSignedIn() ? session.get()?.id : undefined;
   header.replaceChildren(navigation(app));
   main.ariaBusy = "true";
-  const content = await load(app)
-    .catch((error) => (endsSession(error) ? load(app) : Promise.reject(error)))
+  const content = await load(app, left)
+    .catch((error) => (endsSession(error) ? load(app, left) : Promise.reject(error)))
     .catch((error) => [
       title("This page did not load"),
       alertBox(explain(error)),
       box("row", button("Try again", refresh)),
     ]);
   // A slow view must not replace one that was asked for later.
-  if (current !== renders) return;
+  if (left.aborted) return;
   if (!isSignedIn()) viewer = undefined;
   main.replaceChildren(box("stack", ...content));
   main.ariaBusy = null;
@@ -80,12 +82,12 @@ async function render(app) {
   app.onRender?.();
 }
 
-/** @param {App} app */
-async function load({ views, publicViews = [] }) {
+/** @type {(app: App, left: AbortSignal) => Promise<Child[]>} */
+async function load({ views, publicViews = [] }, left) {
   const { name, query } = route();
   const known = Object.hasOwn(views, name) ? name : "";
   const isOpen = isSignedIn() || (name !== "join" && publicViews.includes(known));
-  return isOpen ? views[known](query) : signInPage();
+  return isOpen ? views[known](query, left) : signInPage();
 }
 
 /** @param {App} app */
