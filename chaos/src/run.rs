@@ -5,8 +5,8 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_checker::check::{Check, check_final_state, check_history};
-use agora_checker::history::Recorder;
+use agora_checker::check::{Check, check_final_feeds, check_final_state, check_history};
+use agora_checker::history::{Recorder, feed};
 use agora_checker::people::People;
 use agora_process::internal::ClusterConfig;
 use agora_process::{Role, Shutdown};
@@ -22,7 +22,7 @@ use crate::faults::{
 use crate::liveness::{self, Canaries, Writes};
 use crate::report::{Availability, Course, Ending, Program, Report, doubts};
 use crate::subject::Subject;
-use crate::workload::{Place, Workload};
+use crate::workload::{Feeds, Place, Workload};
 use backups::Backups;
 use progress::Progress;
 use testbed::{Data, Testbed};
@@ -155,7 +155,7 @@ async fn record_phases(
         run: testbed.run.clone(),
     };
     let size = arguments.size();
-    let set_up = Workload::set_up_with_ca(&place, &size, &recorder, cluster.ca_cert());
+    let set_up = Workload::set_up_with_ca(&place, &size, &recorder, cluster.ca_cert(), testbed.feeds);
     let set_up =
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
@@ -202,6 +202,7 @@ async fn record_phases(
         checks,
         backups,
         state: None,
+        has_final_feeds: false,
         failure,
         from_ns,
         until_ns,
@@ -227,6 +228,8 @@ struct Recording {
     checks: Vec<Check>,
     backups: Option<Backups>,
     state: Option<FinalState>,
+    /// Whether the history ends with a reading of every whole feed.
+    has_final_feeds: bool,
     /// The chaos tool's own failure.
     failure: Option<String>,
     /// The interval of the fault phase.
@@ -252,6 +255,7 @@ impl Recording {
             checks: Vec::new(),
             backups: None,
             state: None,
+            has_final_feeds: false,
             failure: Some(format!("{why:#}")),
             from_ns: now_ns,
             until_ns: now_ns,
@@ -262,7 +266,7 @@ impl Recording {
     async fn read_final_state(
         &mut self,
         testbed: &Testbed,
-        workload: Option<Workload>,
+        mut workload: Option<Workload>,
         arguments: &RunArguments,
     ) {
         let is_broken = self.checks.iter().any(Check::broken);
@@ -275,7 +279,7 @@ impl Recording {
                 return;
             }
         };
-        if let (Some(mut workload), None) = (workload, &unhealthy)
+        if let (Some(workload), None) = (&mut workload, &unhealthy)
             && !workload.look_back_within(arguments.ready_within()).await
         {
             unhealthy = Some("all processes are ready, but a client's final reads get no answer".into());
@@ -289,6 +293,13 @@ impl Recording {
                 return;
             }
         };
+        // Only now have the purchases in doubt settled, and written their events.
+        if let (Some(workload), None, Feeds::Followed) = (&mut workload, &unhealthy, testbed.feeds) {
+            self.has_final_feeds = workload.read_feeds_within(arguments.ready_within()).await;
+            if !self.has_final_feeds {
+                unhealthy = Some("all processes are ready, but a feed can't be read to its end".into());
+            }
+        }
         let unread = state
             .readings
             .unread
@@ -317,7 +328,7 @@ impl Recording {
     fn evaluate(mut self, arguments: &RunArguments, plan: Plan) -> Report {
         let Recording { recorder, people, mut checks, state, mut failure, from_ns, until_ns, .. } = self;
         let call_errors = recorder.errors();
-        let (history, written) = recorder.finish();
+        let (mut history, written) = recorder.finish();
         if let Err(error) = written {
             failure.get_or_insert(format!("the history could not be written: {error}"));
         }
@@ -330,7 +341,12 @@ impl Recording {
         checks.extend(check_history(&history));
         if let Some(FinalState { readings, orders }) = &state {
             checks.extend(check_final_state(&history, readings, orders, &people));
+            if self.has_final_feeds {
+                checks.extend(check_final_feeds(&history, readings, orders));
+            }
         }
+        // A long poll is slow on purpose, so it says nothing about availability or progress.
+        history.retain(|event| feed::seller_of(event).is_none());
         let readings = state.map(|state| state.readings);
         let timeline = self.timeline.entries();
         let ends = history.iter().filter_map(|event| event.end_ns);

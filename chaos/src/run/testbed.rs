@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agora_cluster::internal::StartOptions;
-use agora_cluster::{Endpoints, Ports, RunningCluster};
-use agora_process::Shutdown;
+use agora_cluster::{Checksums, Endpoints, Ports, RunningCluster};
+use agora_process::{Role, Shutdown};
 use agora_workload::internal::{Callers, Proxies};
 use anyhow::Context;
 
@@ -14,9 +14,12 @@ use crate::collect::{Balances, Collector};
 use crate::faults::disks::Mounted;
 use crate::faults::{Network, Plan, PlanName, mishaps};
 use crate::subject::Subject;
+use crate::workload::Feeds;
 
 /// Time limit for an existing cluster to be ready before the run.
 const READY_WITHIN: Duration = Duration::from_secs(60);
+/// The cluster version that adds the feeds of order events.
+const FEEDS_SINCE: u32 = 10;
 
 /// A new cluster's data directory.
 pub(super) enum Data {
@@ -70,6 +73,7 @@ pub(super) struct Testbed {
     pub run: String,
     /// The totals before the run.
     pub before: Balances,
+    pub feeds: Feeds,
 }
 
 impl Testbed {
@@ -107,7 +111,15 @@ impl Testbed {
         }
         let cluster = options.start().await.context("can't start the cluster")?;
         let (cluster, run) = (Subject::Own(cluster), plan.seed.to_string());
-        Ok(Testbed { cluster, network, endpoints, mounted, run, before: Balances::default() })
+        Ok(Testbed {
+            cluster,
+            network,
+            endpoints,
+            mounted,
+            run,
+            before: Balances::default(),
+            feeds: Feeds::Followed,
+        })
     }
 
     /// Attaches to the cluster running on this data directory, which must be healthy.
@@ -117,6 +129,14 @@ impl Testbed {
         let collector = Collector::new(cluster.clone(), READY_WITHIN)?;
         collector.settle().await?;
         let before = collector.balances().await?;
+        let status = cluster.probe(Checksums::Skip).await?;
+        let version = status.furthest(Role::Customer).and_then(|node| node.cluster_version);
+        let feeds = if version >= Some(FEEDS_SINCE) {
+            Feeds::Followed
+        } else {
+            say!("Note: order events are not checked, because they need cluster version {FEEDS_SINCE}");
+            Feeds::Ignored
+        };
         // An earlier run may have had the same seed, so usernames use the time.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (endpoints, mounted) = (cluster.endpoints(), Mounted::default());
@@ -127,6 +147,7 @@ impl Testbed {
             mounted,
             run: format!("{:x}", now.as_millis()),
             before,
+            feeds,
         })
     }
 }

@@ -81,9 +81,20 @@ impl Driver {
 
     /// Executes and records a read.
     pub async fn read(&self, action: Action, key: String, call: impl Attempt) -> Done {
+        self.read_until(&self.give_up, action, key, call).await
+    }
+
+    /// Executes and records a read, which `stop` abandons. That counts as no error.
+    pub async fn read_until(
+        &self,
+        stop: &CancellationToken,
+        action: Action,
+        key: String,
+        call: impl Attempt,
+    ) -> Done {
         let start_ns = self.recorder.now_ns();
-        let result = self.give_up.run_until_cancelled(call).await.unwrap_or_else(|| Err(abandoned(1, None)));
-        self.count_error(&result);
+        let result = stop.run_until_cancelled(call).await.inspect(|result| self.count_error(result));
+        let result = result.unwrap_or_else(|| Err(abandoned(1, None)));
         self.record(action, key, Retried { result, unknown: false }, start_ns)
     }
 

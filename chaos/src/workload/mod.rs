@@ -7,6 +7,7 @@ mod account;
 mod buyers;
 mod calls;
 mod driver;
+mod follower;
 mod fulfillment;
 mod idler;
 mod market;
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use account::{Actor, Setup};
 use buyers::{Saver, Shopper};
+use follower::Follower;
 use idler::Idler;
 use rivals::Rival;
 use seller::Seller;
@@ -34,6 +36,17 @@ use visitor::Visitor;
 
 pub(crate) use account::client_options;
 pub use account::{PASSWORD, Place};
+
+/// The most sellers whose feeds are followed during the faults, so that a large run gets little more load.
+const FOLLOWERS_MAX: u32 = 4;
+
+/// Whether the workload reads the sellers' feeds of order events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Feeds {
+    Followed,
+    /// The cluster may be too old to have them.
+    Ignored,
+}
 
 /// The workload's client mix and pace.
 #[derive(Clone, Debug)]
@@ -65,6 +78,8 @@ pub enum Idlers {
 #[derive(Debug)]
 pub struct Workload {
     actors: Vec<Box<dyn Actor>>,
+    /// One for each seller's feed, who makes no call before the final reads.
+    fresh_readers: Vec<Box<dyn Actor>>,
     visitor: Box<Visitor>,
     people: People,
     give_up: CancellationToken,
@@ -76,15 +91,16 @@ impl Workload {
     /// # Errors
     /// A setup call fails.
     pub async fn set_up(place: &Place, size: &Size, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
-        Self::set_up_with_ca(place, size, recorder, None).await
+        Self::set_up_with_ca(place, size, recorder, None, Feeds::Ignored).await
     }
 
-    /// Like [`Self::set_up`], with clients that trust `ca_cert`.
+    /// Like [`Self::set_up`], with clients that trust `ca_cert` and may read the feeds.
     pub(crate) async fn set_up_with_ca(
         place: &Place,
         size: &Size,
         recorder: &Arc<Recorder>,
         ca_cert: Option<PathBuf>,
+        feeds: Feeds,
     ) -> anyhow::Result<Self> {
         let (place, recorder, pause_max) = (place.clone(), Arc::clone(recorder), size.pause_max);
         let (give_up, market, people) = Default::default();
@@ -114,7 +130,18 @@ impl Workload {
             }
         }
         let visitor = Box::new(Visitor::set_up(&mut setup)?);
-        Ok(Workload { actors, visitor, people: setup.people, give_up: setup.give_up })
+        let mut fresh_readers = Vec::<Box<dyn Actor>>::new();
+        if feeds == Feeds::Followed {
+            // The sellers who sell have signed up first.
+            for (index, seller) in (0..).zip(setup.people.sellers.clone()) {
+                if index < size.sellers.min(FOLLOWERS_MAX) {
+                    let follower = Follower::new(setup.user(seller.clone())?, setup.give_up.clone());
+                    actors.push(Box::new(follower.set_up().await?));
+                }
+                fresh_readers.push(Box::new(Follower::new(setup.user(seller)?, setup.give_up.clone())));
+            }
+        }
+        Ok(Workload { actors, fresh_readers, visitor, people: setup.people, give_up: setup.give_up })
     }
 
     /// Adds an operator, who disables and enables accounts in this database.
@@ -149,7 +176,8 @@ impl Workload {
         Workload { actors: tasks.join_all().await, ..self }
     }
 
-    /// Makes final reads of the session carts and saved carts, which only the clients can see.
+    /// Makes final reads of the session carts and saved carts, which only the clients can see, and of what
+    /// is left in the feeds that they follow.
     pub async fn look_back(&mut self) {
         self.look_back_within(Duration::MAX).await;
     }
@@ -157,15 +185,24 @@ impl Workload {
     /// The same, but returns false at the first client that takes longer than `limit`. Each of the others would wait
     /// for minutes too.
     pub(crate) async fn look_back_within(&mut self, limit: Duration) -> bool {
-        for actor in &mut self.actors {
-            let mut reading = actor.look_back();
-            if tokio::time::timeout(limit, &mut reading).await.is_err() {
-                self.give_up.cancel();
-                // It still has to record its call in flight.
-                reading.await;
-                return false;
-            }
-        }
-        true
+        look_back(&mut self.actors, limit, &self.give_up).await
     }
+
+    /// Reads each seller's whole feed with a new client. Returns false at the first that takes longer than `limit`.
+    pub(crate) async fn read_feeds_within(&mut self, limit: Duration) -> bool {
+        look_back(&mut self.fresh_readers, limit, &self.give_up).await
+    }
+}
+
+async fn look_back(actors: &mut [Box<dyn Actor>], limit: Duration, give_up: &CancellationToken) -> bool {
+    for actor in actors {
+        let mut reading = actor.look_back();
+        if tokio::time::timeout(limit, &mut reading).await.is_err() {
+            give_up.cancel();
+            // It still has to record its call in flight.
+            reading.await;
+            return false;
+        }
+    }
+    true
 }

@@ -63,16 +63,17 @@ fn run(
         Some(2) => return Err(format!("{bug}, seed {seed}: chaos could not run: {text}")),
         other => panic!("{bug}, seed {seed}: chaos ended with {other:?}: {text}"),
     }
-    let broken = report["checks"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(|check| check["violations"] != Value::from([0; 0]));
-    let found: Vec<&str> = broken.map(|check| check["name"].as_str().unwrap()).collect();
+    let found = broken_checks(&report);
     match by.iter().any(|expected| found.contains(expected)) {
         true => Ok(()),
         false => Err(format!("{bug}, seed {seed}: only {found:?} found something: {text}")),
     }
+}
+
+fn broken_checks(report: &Value) -> Vec<&str> {
+    let checks = report["checks"].as_array().unwrap().iter();
+    let broken = checks.filter(|check| check["violations"] != Value::from([0; 0]));
+    broken.map(|check| check["name"].as_str().unwrap()).collect()
 }
 
 /// Returns the run's exit code, output and report.
@@ -155,6 +156,19 @@ fn missing_deduplication_is_found_within_twenty_seconds() {
 fn leaked_reservations_are_found_within_ten_seconds() {
     // No final restart: a node that loads unbalanced books exits, and the checker could not read them.
     assert_detected_with("no-release", "frontends", 10, seed().., &["--no-power-cut"], &["books"]);
+}
+
+/// The bug needs no fault, only a seller with five events. A busy machine may sell less, or fail another check.
+#[test]
+#[ignore = "slow"]
+fn skipped_events_are_found_by_the_checks_of_the_feeds_and_by_no_other() {
+    let is_found = attempts(seed()..).zip([4, 8, 16]).any(|(attempt, seconds)| {
+        let more = ["--no-power-cut", "--sellers", "1"];
+        let (code, text, report) = run_sabotaged(Some("skip-events"), "frontends", seconds, attempt, &more);
+        println!("{text}");
+        code == Some(1) && broken_checks(&report) == ["events", "feeds"]
+    });
+    assert!(is_found, "in no run did exactly `events` and `feeds` find it");
 }
 
 /// The plan begins by emptying a store, and this seed picks a database, whose wrong answers the history alone shows.

@@ -14,8 +14,8 @@ use crate::run::Run;
 use crate::seed;
 
 /// `seconds` must cover the plan's opening, which injects each of its faults once.
-fn holds(plan: &str, seconds: u64, faults: &[&str], more: &[&str]) {
-    with_growing_duration(seconds, |seconds| holds_with(plan, seconds, seed(), faults, more));
+fn holds(plan: &str, seconds: u64, faults: &[&str], more: &[&str]) -> Value {
+    with_growing_duration(seconds, |seconds| holds_with(plan, seconds, seed(), faults, more))
 }
 
 /// Extends a run that was too short: on a busy machine, slow recoveries delay the faults that follow.
@@ -93,6 +93,10 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
 
+fn note_of<'a>(report: &'a Value, check: &str) -> &'a str {
+    text(&report["checks"].as_array().unwrap().iter().find(|it| it["name"] == check).unwrap()["note"])
+}
+
 fn timeline_entries<'a>(report: &'a Value, what: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
     report["timeline"].as_array().unwrap().iter().filter(move |entry| entry["what"] == what)
 }
@@ -156,7 +160,10 @@ fn raft_leaders_may_die() {
 #[test]
 #[ignore = "slow"]
 fn sequencers_may_die() {
-    holds("sequencers", 12, &["kill", "terminate", "pause"], &[]);
+    let report = holds("sequencers", 12, &["kill", "terminate", "pause"], &[]);
+    let note = note_of(&report, "events");
+    let (followed, _) = note.strip_prefix("followers saw ").unwrap().split_once(' ').unwrap();
+    assert!(followed.parse::<u64>().unwrap() > 0, "{note}");
 }
 
 #[test]
@@ -185,10 +192,9 @@ fn clocks_may_be_wrong() {
 #[test]
 #[ignore = "slow"]
 fn backups_under_load_and_faults_balance_and_restore() {
-    let report =
-        with_growing_duration(8, |seconds| holds_with("backup", seconds, seed(), &["kill", "pause"], &[]));
-    let check = report["checks"].as_array().unwrap().iter().find(|check| check["name"] == "backups").unwrap();
-    assert!(text(&check["note"]).starts_with("restored 1 of "), "{check}");
+    let report = holds("backup", 8, &["kill", "pause"], &[]);
+    let note = note_of(&report, "backups");
+    assert!(note.starts_with("restored 1 of "), "{note}");
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
     assert!(happened("began") > 0 && happened("began") == happened("ready"), "{report:#}");
     let checks = report["checks"].as_array().unwrap();
     assert!(
-        checks.len() == 16 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
+        checks.len() == 18 && checks.iter().all(|check| check["examined"].as_u64().unwrap() > 0),
         "{checks:#?}"
     );
 

@@ -6,7 +6,9 @@
 mod books;
 mod carts;
 mod edits;
+mod events;
 mod feedback;
+mod feeds;
 mod items;
 mod linear;
 mod orders;
@@ -191,6 +193,14 @@ pub fn check_readings(history: &[Event], readings: &Readings, people: &People) -
     check_accounts(history, readings, &sold, people)
 }
 
+/// Compares the sellers' feeds with the final state, if that has the accounts. Each feed must have been read to its end
+/// after the last call took effect.
+#[doc(hidden)]
+#[must_use]
+pub fn check_final_feeds(history: &[Event], readings: &Readings, orders: &OrderReadings) -> Option<Check> {
+    readings.has(Part::Accounts).then(|| feeds::check(history, readings, orders))
+}
+
 /// The checks that count units get `sold`, which lacks the restocked lines.
 fn check_accounts(history: &[Event], readings: &Readings, sold: &Readings, people: &People) -> Vec<Check> {
     let mut checks = Vec::new();
@@ -209,7 +219,7 @@ fn check_accounts(history: &[Event], readings: &Readings, sold: &Readings, peopl
 /// Runs the checks that need only the history.
 #[must_use]
 pub fn check_history(history: &[Event]) -> Vec<Check> {
-    vec![
+    let mut checks = vec![
         prices::check(history),
         units::check(history),
         votes::check(history),
@@ -218,7 +228,9 @@ pub fn check_history(history: &[Event]) -> Vec<Check> {
         sessions::check(history),
         edits::check(history),
         orders::check(history),
-    ]
+    ];
+    checks.extend(events::check(history));
+    checks
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Check;
 use super::linear::{Model, Operation};
 use super::registers::{Parts, check_parts, operation};
-use crate::history::{Action, Answer, Event, Outcome};
+use crate::history::{Action, Answer, Event, Outcome, feed};
 
 /// A session lives at least this long after its last use.
 const IDLE_NS: u64 = 300_000_000_000;
@@ -116,10 +116,10 @@ pub(super) fn check(history: &[Event]) -> Check {
         "idle sessions were accepted {served} times after more than 4:45, and had expired {ended} times \
          after more than 5:30"
     ));
-    // Exclude setup, which may be slow and leaves no session idle.
-    let begun =
-        history.iter().filter(|event| !is_set_up(event)).map(|event| event.start_ns).min().unwrap_or(0);
-    let ended_at = history.iter().filter_map(|event| event.end_ns).max().unwrap_or(0);
+    // Exclude setup and the last reading of the feeds, which may be slow or late and leave no session idle.
+    let working = || history.iter().filter(|event| !is_set_up(event) && feed::seller_of(event).is_none());
+    let begun = working().map(|event| event.start_ns).min().unwrap_or(0);
+    let ended_at = working().filter_map(|event| event.end_ns).max().unwrap_or(0);
     if ended_at.saturating_sub(begun) >= LONG_RUN_NS && (served == 0 || ended == 0) {
         check.undecided.push(
             "session expiry: no session was seen valid just before the timeout, or none expired just after it"

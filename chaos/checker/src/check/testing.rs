@@ -9,13 +9,19 @@ use agora_clients::{Cents, ItemId};
 
 use crate::history::{
     Action, Answer, CartSeen, Event, ItemSeen, LineChange, LineId, LineSeen, Offer, Outcome, PurchaseSeen,
-    Units, address_for, address_text,
+    Units, address_for, address_text, feed,
 };
 use crate::people::{People, Person};
 use crate::readings::SellerReading;
 
 /// The default duration of an operation.
 const STEP_NS: u64 = 1_000;
+
+/// The events that the line of [`History::with_order`] can have.
+pub(super) const PAID: &str = "a sale.paid p1/1-1 2 1.00";
+pub(super) const SHIPPED: &str = "b sale.shipped p1/1-1 2 1.00";
+pub(super) const CANCELLED: &str = "c sale.cancelled p1/1-1 2 1.00";
+pub(super) const REFUNDED: &str = "d sale.refunded p1/1-1 2 1.00";
 
 #[derive(Default)]
 pub(super) struct History {
@@ -211,6 +217,16 @@ impl History {
 
     pub fn see_line(&mut self, seen: &LineSeen) -> Open<'_> {
         self.open(1, Action::GetKeyword, LineId::new("p1", item(1)).key(), seen.answer())
+    }
+
+    /// Reads the feed of the seller of every [`purchase`].
+    pub fn read_feed(&mut self, client: u32, page: &[&str]) -> Open<'_> {
+        self.read_feed_of(100, client, page)
+    }
+
+    pub fn read_feed_of(&mut self, seller_id: u64, client: u32, page: &[&str]) -> Open<'_> {
+        let page = page.iter().map(|text| (*text).to_owned()).collect();
+        self.open(client, Action::GetKeyword, feed::key(seller_id), Answer::Keywords(page))
     }
 
     pub fn list_purchases(&mut self, client: u32, ids: &[&str]) -> Open<'_> {

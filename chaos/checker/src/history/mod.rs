@@ -3,6 +3,8 @@
 mod action;
 mod answer;
 mod event;
+#[doc(hidden)]
+pub mod feed;
 mod orders;
 mod reader;
 mod recorder;
