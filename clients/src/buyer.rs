@@ -148,6 +148,15 @@ impl Client<Buyer> {
         ship_to: Option<&Address>,
         expected_total: Option<Cents>,
     ) -> Result<Purchase, Error> {
+        self.place_order_as(card, ship_to, expected_total).await
+    }
+
+    pub(crate) async fn place_order_as<T: DeserializeOwned>(
+        &self,
+        card: &Card,
+        ship_to: Option<&Address>,
+        expected_total: Option<Cents>,
+    ) -> Result<T, Error> {
         let expected_total = expected_total.map(|total| total.to_string());
         self.write(Request::payment("/purchases").json(&MakePurchase { card, expected_total, ship_to })?)
             .await
@@ -158,7 +167,7 @@ impl Client<Buyer> {
         self.read(Request::get("/purchases", page.query())).await
     }
 
-    /// Like [`purchases`](Self::purchases), with addresses and the status of each line.
+    /// Like [`purchases`](Self::purchases), with addresses, refunds, and each line's status and details.
     pub async fn orders(&self, page: &Page) -> Result<OrderPage, Error> {
         self.read(Request::get("/purchases", page.query())).await
     }

@@ -16,7 +16,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! `examples/shop.rs` is a complete program, from listing an item to buying it.
+//! `examples/shop.rs` is a complete program, from listing an item to buying it. `examples/ship.rs` follows a
+//! seller's [order events](EventStream), and ships each paid line exactly once.
 //!
 //! # Failover and retries
 //!
@@ -38,6 +39,7 @@ mod buyer;
 pub mod cli;
 mod client;
 mod error;
+mod events;
 pub mod model;
 mod options;
 mod seller;
@@ -48,5 +50,6 @@ pub use agora_proto::common::ItemId;
 pub use buyer::{Buyer, BuyerClient};
 pub use client::{Client, Role};
 pub use error::{Error, Failure};
+pub use events::EventStream;
 pub use options::{ClientOptions, Start};
 pub use seller::{Seller, SellerClient};

@@ -29,7 +29,7 @@ pub struct ClientOptions {
     /// Interval between health probes of a frontend while a request is unanswered. Default: 200 ms.
     ///
     /// If a probe gets no response within this interval plus two round trips, the request is hedged to
-    /// another frontend.
+    /// another frontend. A call that waits for [events](crate::Client::events) probes a tenth as often.
     pub check_every: Duration,
     /// Time limit for connecting, including the TLS handshake. Default: 4 s.
     ///

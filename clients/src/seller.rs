@@ -83,6 +83,22 @@ impl Client<Seller> {
         self.read(Request::get("/items", page.query())).await
     }
 
+    /// Like [`detailed_items`](Self::detailed_items), but only those that have every word or word prefix of `text`.
+    ///
+    /// A page may be short, or even empty, although it is not the last.
+    pub async fn search_own_items(&self, text: &str, page: &Page) -> Result<DetailedItemPage, Error> {
+        let text = (!text.is_empty()).then(|| ("q", text.to_owned()));
+        self.read(Request::get("/items", text.into_iter().chain(page.query()).collect())).await
+    }
+
+    /// Returns one of this seller's items with its details, even if it is sold out.
+    ///
+    /// # Errors
+    /// `item_not_found`, `not_owner`.
+    pub async fn own_item(&self, item: ItemId) -> Result<DetailedItem, Error> {
+        self.read(Request::get(format!("/items/{item}"), Vec::new())).await
+    }
+
     /// Changes an item's unit price.
     ///
     /// # Errors

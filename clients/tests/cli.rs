@@ -1,6 +1,7 @@
 //! The `buyer` and `seller` binaries against scripted servers: exit codes, output, the stored session and the
 //! shell.
 
+mod events;
 mod orders;
 
 use std::os::unix::fs::MetadataExt;

@@ -5,6 +5,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+#[path = "end_to_end/shipping.rs"]
+mod shipping;
+
 use std::path::Path;
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
@@ -32,6 +35,10 @@ const CARD: [&str; 8] = [
 ];
 
 fn main() -> ExitCode {
+    if std::env::var_os(shipping::AS_EXAMPLE).is_some() {
+        shipping::example::main().unwrap();
+        return ExitCode::SUCCESS;
+    }
     if let Some(code) = agora_cluster::dispatch() {
         return code;
     }
@@ -53,6 +60,10 @@ fn main() -> ExitCode {
         let traders = Users { state: &directory.path().join("orders"), endpoints: cluster.endpoints() };
         let goods = describes(&traders).await;
         fulfills(&traders, &goods).await;
+        println!("orders keep what was bought, and the feed has each change");
+        remembers(&traders, &goods).await;
+        println!("the example ships each line once, however often it is killed");
+        shipping::ships_once(&cluster.endpoints(), &directory.path().join("shipped.cursor")).await;
         println!("a session outlives all frontends but one of each kind, leaders and a sequencer");
         outlives(&cluster, &users, &item).await;
         println!("without any frontend the programs say so");
@@ -357,4 +368,39 @@ async fn fulfills(users: &Users<'_>, goods: &[String; 3]) {
     for (item, units) in goods.iter().zip([3, 5, 5]) {
         assert_eq!(users.done("buyer", &["item", item]).await["quantity"], units);
     }
+}
+
+/// Continues after [`fulfills`].
+async fn remembers(users: &Users<'_>, goods: &[String; 3]) {
+    users.done("seller", &["edit", &goods[0], "--title", "Plastic spoon", "--sku", "S-1"]).await;
+    assert_eq!(users.done("seller", &["item", &goods[0]]).await["title"], "Plastic spoon");
+    assert_eq!(users.done("seller", &["items", "--search", "plast spo"]).await["items"][0]["sku"], "S-1");
+    let order = &users.done("buyer", &["purchases"]).await["purchases"][0];
+    assert_eq!(
+        (&order["lines"][0]["title"], &order["lines"][0]["sku"]),
+        (&"Cast iron teapot".into(), &"T-1".into())
+    );
+
+    let file = users.state.join("events.cursor");
+    let events = async || {
+        let mut command = users.command("seller", &["events", "--cursor-file", file.to_str().unwrap()]);
+        let output = command.output().await.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let events =
+            serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().map(Result::unwrap);
+        events.map(|it| format!("{} {}", it["type"], it["sku"]).replace('"', "")).collect::<Vec<_>>()
+    };
+    let expected = [
+        "sale.paid T-1",
+        "sale.paid T-2",
+        "sale.paid T-3",
+        "sale.shipped T-1",
+        "sale.cancelled T-2",
+        "sale.refunded T-3",
+        "sale.refunded T-1",
+    ];
+    assert_eq!(events().await, expected);
+    users.done("buyer", &["add", &goods[0]]).await;
+    assert_eq!(pay(users).await["lines"][0]["title"], "Plastic spoon");
+    assert_eq!(events().await, ["sale.paid S-1"]);
 }

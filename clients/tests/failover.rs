@@ -1,5 +1,7 @@
 //! The client library against scripted frontends that refuse connections, hang, disconnect, fail or throttle.
 
+mod events;
+
 use std::sync::Arc;
 use std::time::Duration;
 

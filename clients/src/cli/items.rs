@@ -6,17 +6,24 @@ use super::failure::CliError;
 use super::output::Output;
 use super::paging::{Paging, more};
 use super::table::{Column, key_values, printable, table};
-use crate::model::{DetailedItem, ItemDetails, NewItem, Rating};
+use crate::model::{DetailedItem, ItemDetails, NewItem, Page, Rating};
 use crate::{Client, Error, ItemId, Role, SellerClient};
 
-/// Fetches the seller's items with their details, and the next cursor.
+/// Fetches the seller's items that match `search`, or all if it is empty, and the next cursor.
 pub(super) async fn own(
     client: &SellerClient,
+    search: &str,
     paging: &Paging,
 ) -> Result<(Vec<DetailedItem>, Option<String>), Error> {
-    paging
-        .fetch(async |page| client.detailed_items(&page).await.map(|page| (page.items, page.next_cursor)))
-        .await
+    let fetch = async |mut page: Page| loop {
+        let found = client.search_own_items(search, &page).await?;
+        // A frontend scans a bounded number of items for a page, and may find no match among them.
+        if !found.items.is_empty() || found.next_cursor.is_none() {
+            return Ok((found.items, found.next_cursor));
+        }
+        page.cursor = found.next_cursor;
+    };
+    paging.fetch(fetch).await
 }
 
 /// Fetches all remaining pages of the seller's items, as the rows of a spreadsheet.
@@ -24,8 +31,11 @@ pub(super) async fn listed(
     client: &SellerClient,
     paging: Paging,
 ) -> Result<Vec<(ItemId, NewItem, ItemDetails)>, Error> {
-    let (items, _) = own(client, &paging.whole()).await?;
-    Ok(items.into_iter().map(|it| (it.item.item_id, it.item.into(), it.details)).collect())
+    Ok(rows(own(client, "", &paging.whole()).await?.0))
+}
+
+pub(super) fn rows(items: Vec<DetailedItem>) -> Vec<(ItemId, NewItem, ItemDetails)> {
+    items.into_iter().map(|it| (it.item.item_id, it.item.into(), it.details)).collect()
 }
 
 pub(super) fn items(items: &[DetailedItem], next: Option<&str>) -> Result<Output, CliError> {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::failure::CliError;
 use super::output::Output;
 use crate::ItemId;
-use crate::model::{Address, LineState, LineStatus};
+use crate::model::{Address, ItemDetails, LineState, LineStatus};
 
 /// Names one line of a purchase.
 #[derive(Args)]
@@ -23,6 +23,12 @@ impl LineArguments {
         let json = json!({ "purchase_id": purchase_id, "item_id": item_id.to_string(), "status": status });
         Output::new(format!("{item_id} of purchase {purchase_id} is {}.", status.as_str()), &json)
     }
+}
+
+/// What was bought, in full: the variants of a product often differ only in their SKU and the end of their title.
+pub(super) fn name_cell(name: &str, details: &ItemDetails) -> String {
+    let name = if details.title.is_empty() { name } else { &details.title };
+    if details.sku.is_empty() { name.to_owned() } else { format!("{name} (SKU {})", details.sku) }
 }
 
 /// The cells of the status and tracking columns.

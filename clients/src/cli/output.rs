@@ -12,6 +12,9 @@ pub(super) struct Output {
 }
 
 impl Output {
+    /// For a command that prints as it goes.
+    pub const NONE: Output = Output { human: String::new(), json: Value::Null };
+
     pub fn new(human: impl Into<String>, json: &impl Serialize) -> Result<Self, CliError> {
         let json = serde_json::to_value(json);
         let json = json.map_err(|error| CliError::Local(format!("this can't be shown as JSON: {error}")))?;
@@ -21,6 +24,9 @@ impl Output {
     /// Prints to standard output. A closed pipe (`| head`) is not an error.
     pub fn print(&self, json: bool) -> Result<(), CliError> {
         use std::io::{ErrorKind, Write};
+        if self.human.is_empty() && self.json.is_null() {
+            return Ok(());
+        }
         let text = if json { self.json.to_string() } else { self.human.clone() };
         match writeln!(std::io::stdout(), "{}", text.trim_end()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(CliError::NotWritten(error)),

@@ -170,6 +170,12 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
          card, or another address). Repeat that call exactly to get its outcome; for a new call, omit --idempotency-key."
                 .to_owned(),
         "idempotency_key_expired" => "Check whether the first call took effect before you run the command without --idempotency-key.".to_owned(),
+        "cursor_expired" => "Events may have been missed. To resynchronize: remove the cursor file, if any; run `agora seller events \
+         --cursor now --cursor-file FILE`; read `agora seller sales --all`; then follow from that file."
+                .to_owned(),
+        "invalid_field" if field == Some("cursor") => {
+            "The cursor is garbled, or belongs to another list or user. Check --cursor, or the cursor file if you gave one.".to_owned()
+        }
         "invalid_field" => format!("Fix {} and try again.", argument_name(field?)),
         _ => return None,
     };

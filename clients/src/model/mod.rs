@@ -4,6 +4,7 @@
 mod account;
 mod cart;
 mod details;
+mod event;
 mod item;
 mod order;
 mod page;
@@ -20,6 +21,7 @@ pub use cart::{Cart, CartLine, SavedCart};
 pub(crate) use cart::{TitledCart, TitledLine};
 pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};
 pub(crate) use details::{Uncategorized, WithDetails};
+pub use event::{Event, EventKind, EventPage, EventStart};
 pub use item::{Item, ItemEdit, ItemPage, RegisteredItem, UnitsOnSale};
 pub(crate) use order::LineChanged;
 pub use order::{
@@ -27,5 +29,7 @@ pub use order::{
 };
 pub use page::{Page, Search, Sort, TextSearch};
 pub(crate) use purchase::MakePurchase;
+#[cfg(feature = "cli")]
+pub(crate) use purchase::Receipt;
 pub use purchase::{Card, Purchase, PurchaseLine, PurchasePage, Sale, SalePage};
 pub use rating::{Feedback, Rating, Vote};

@@ -136,6 +136,11 @@ pub struct Order {
     /// The amount paid, before any refund.
     #[serde(with = "text")]
     pub total: Cents,
+    /// The amount paid back, without [pending refunds](LineState::refund_pending). An older frontend does not
+    /// report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "text::serialize_some", deserialize_with = "text::deserialize_some")]
+    pub refunded: Option<Cents>,
     /// The delivery address, if the buyer gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ship_to: Option<Address>,
@@ -151,6 +156,9 @@ pub struct OrderLine {
     /// What has happened since.
     #[serde(flatten)]
     pub state: LineState,
+    /// The SKU, title and picture that the item was bought with. Purchases from before they were recorded have none.
+    #[serde(flatten)]
+    pub details: ItemDetails,
 }
 
 /// A page of orders, newest first.
@@ -178,7 +186,8 @@ pub struct DetailedSale {
     /// What has happened since.
     #[serde(flatten)]
     pub state: LineState,
-    /// The item's current SKU, title and picture, as far as it has them and is still listed.
+    /// The SKU, title and picture that the item was bought with. Sales from before they were recorded have the
+    /// item's current ones, while it is listed.
     #[serde(flatten)]
     pub details: ItemDetails,
     /// The delivery address, if the buyer gave one.

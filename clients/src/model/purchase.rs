@@ -68,6 +68,27 @@ pub struct PurchaseLine {
     pub quantity: u32,
 }
 
+/// A [`Purchase`] whose lines have the details that they were bought with.
+#[cfg(feature = "cli")]
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub purchase_id: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    pub lines: Vec<ReceiptLine>,
+    #[serde(with = "text")]
+    pub total: Cents,
+}
+
+#[cfg(feature = "cli")]
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReceiptLine {
+    #[serde(flatten)]
+    pub line: PurchaseLine,
+    #[serde(flatten)]
+    pub details: super::ItemDetails,
+}
+
 /// A page of purchases, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurchasePage {

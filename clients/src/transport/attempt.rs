@@ -72,19 +72,24 @@ pub(crate) fn headers(request: &Request, token: Option<&str>) -> Result<HeaderMa
     Ok(headers)
 }
 
-/// Sends once. Ends after the timeout at the latest. Signals `progress` for each part of the response.
+/// Sends once. Ends after `wait` plus `timeout` at the latest. Signals `progress` for each part of the response.
 pub(crate) async fn attempt(
     http: &reqwest::Client,
     frontend: &str,
     request: &Request,
     headers: &HeaderMap,
+    wait: Duration,
     timeout: Duration,
     progress: &Notify,
 ) -> Outcome {
     let url = format!("{frontend}/v1{}", request.path);
+    let timeout = timeout.saturating_add(wait);
     let mut builder = http.request(request.method.clone(), url).headers(headers.clone()).timeout(timeout);
     if !request.query.is_empty() {
         builder = builder.query(&request.query);
+    }
+    if !wait.is_zero() {
+        builder = builder.query(&[("wait", wait.as_secs())]);
     }
     if let Some(body) = &request.body {
         builder = builder.body(body.clone());

@@ -18,13 +18,15 @@ use super::budget::Budget;
 use super::frontends::Frontends;
 use super::late::{InFlight, Late, Reply};
 use super::request::{Answer, Request, TimeoutClass};
-use crate::error::{Error, Failure};
+use crate::error::{Error, Failure, Problem};
 use crate::options::{ClientOptions, Start};
 
 /// The delay when a response has no `Retry-After`.
 const BUSY_DEFAULT: Duration = Duration::from_millis(100);
 /// A request is stalled after this fraction of its timeout without progress.
 const STALL_DIVISOR: u32 = 5;
+/// A long poll probes its frontend this many times less often than other calls, because silence is its normal state.
+const LONG_POLL_PROBE_FACTOR: u32 = 10;
 
 /// An HTTP client that fails over between frontends. Clones share all state.
 #[derive(Clone, Debug)]
@@ -124,6 +126,7 @@ impl Transport {
                 Some(reply) = late.reply() => break Ok(reply),
                 step = self.step(&mut run, request, &headers, &progress) => step,
             };
+            run.deadline += std::mem::take(&mut run.wait).min(run.started.elapsed());
             match step {
                 Ok(Step::Answered(reply)) => break Ok(reply),
                 Ok(Step::Silent(index, attempt)) => late.add(index, attempt),
@@ -165,17 +168,21 @@ impl Transport {
         let left = run.deadline.saturating_duration_since(Instant::now());
         let url = self.frontends.url(index);
         let overdue = || format!("{url} does not answer in time");
-        let mut in_flight = Box::pin(attempt(&self.http, url, request, headers, left.min(limit), progress));
+        let wait = run.wait;
+        let mut in_flight =
+            Box::pin(attempt(&self.http, url, request, headers, wait, left.min(limit), progress));
+        let probe_factor = if wait.is_zero() { 1 } else { LONG_POLL_PROBE_FACTOR };
         tokio::select! {
             biased;
             outcome = &mut in_flight => return match outcome {
+                Outcome::Answered { status: 404, body } if request.is_recent_route => run.not_found(index, body),
                 Outcome::Answered { status, body } => Ok(Step::Answered(Reply { frontend: index, status, body })),
                 Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
             },
-            () = self.until_hedge(index) => {
+            () = self.until_hedge(index, self.options.check_every.saturating_mul(probe_factor)) => {
                 run.failed(index, Failed { reason: overdue(), effect: Effect::Unknown, fault: Fault::Frontend })?;
             }
-            () = run.until_stalled(index, limit / STALL_DIVISOR, progress) => {
+            () = run.until_stalled(index, wait + limit / STALL_DIVISOR, progress) => {
                 // The frontend may only be waiting for a database, so other calls do not avoid it.
                 (run.reason, run.free_retry) = (overdue(), run.attempts == 1);
                 run.in_doubt += 1;
@@ -186,12 +193,12 @@ impl Transport {
     }
 
     /// Waits until this frontend is silent while another one is worth trying.
-    async fn until_hedge(&self, index: usize) {
+    async fn until_hedge(&self, index: usize, probe_every: Duration) {
         let detector = self.frontends.detector(index);
-        sleep(self.options.check_every).await;
+        sleep(probe_every).await;
         while !(detector.is_silent() && self.frontends.any_healthy(Instant::now())) {
             self.probe(index);
-            let _ = timeout(self.options.check_every, detector.went_silent()).await;
+            let _ = timeout(probe_every, detector.went_silent()).await;
         }
     }
 
@@ -215,6 +222,8 @@ struct Run<'a> {
     transport: &'a Transport,
     started: Instant,
     deadline: Instant,
+    /// The wait of a long poll until its first attempt ends, and then zero. The time waited extends the deadline.
+    wait: Duration,
     key: Option<&'a str>,
     backoff: Backoff,
     attempts: u32,
@@ -226,6 +235,8 @@ struct Run<'a> {
     server_errors: usize,
     /// Frontends whose certificate was refused. Once that is all of them, retrying does not help.
     untrusted: BTreeSet<usize>,
+    /// Frontends that lack the route. Once that is all of them, their answer is final.
+    outdated: BTreeSet<usize>,
     /// The next attempt is the call's first failover, and is exempt from the retry budget: all calls in
     /// flight at a failed frontend need one, and none gets two.
     free_retry: bool,
@@ -242,6 +253,7 @@ impl<'a> Run<'a> {
             transport,
             started,
             deadline: started + deadline,
+            wait: request.wait,
             key: request.key.as_deref(),
             backoff: Backoff::new(transport.options.backoff_first, transport.options.backoff_max),
             attempts: 0,
@@ -250,6 +262,7 @@ impl<'a> Run<'a> {
             hedging: None,
             server_errors: 0,
             untrusted: BTreeSet::new(),
+            outdated: BTreeSet::new(),
             free_retry: false,
             not_before: None,
             reason: "the deadline passed before the first attempt".into(),
@@ -314,6 +327,21 @@ impl<'a> Run<'a> {
         if let Some(code) = code {
             self.refusal = Some((failed.reason.clone(), code));
         }
+    }
+
+    /// Fails over from a frontend that lacks the route, while another one may have it.
+    fn not_found(&mut self, index: usize, body: Vec<u8>) -> Result<Step<'a>, GiveUp> {
+        let frontends = &self.transport.frontends;
+        self.outdated.insert(index);
+        if Problem::read(&body).code != "not_found" || self.outdated.len() == frontends.len() {
+            return Ok(Step::Answered(Reply { frontend: index, status: 404, body }));
+        }
+        let reason = format!("{} has no such call, and may be of an older version", frontends.url(index));
+        self.failed(
+            index,
+            Failed { reason, effect: Effect::None, fault: Fault::Busy { retry_after: None } },
+        )?;
+        Ok(Step::Failed)
     }
 
     fn failed(&mut self, index: usize, failed: Failed) -> Result<(), GiveUp> {

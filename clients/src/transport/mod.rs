@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - All attempts of a call carry the same idempotency key and the same token.
-//! - A call ends by its deadline, whatever servers do.
+//! - A call ends by its deadline, whatever servers do. The wait of a long poll extends the deadline.
 //! - If any attempt may have taken effect, the call is never reported as having had none.
 //! - Retries draw on a budget, which prevents retry storms. Only a call's first retry is exempt, if it fails
 //!   over to a healthy frontend.

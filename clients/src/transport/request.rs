@@ -1,11 +1,13 @@
 //! The transport's request and response types.
 
+use std::time::Duration;
+
 use agora_proto::Purpose;
 use reqwest::Method;
 
 use crate::error::Error;
 
-/// A call, the same in all of its attempts.
+/// A call, the same in all of its attempts except for `wait`.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub method: Method,
@@ -19,6 +21,11 @@ pub(crate) struct Request {
     /// The purpose to encode in a generated key.
     pub purpose: Option<Purpose>,
     pub timeout: TimeoutClass,
+    /// How long the frontend may hold back its answer, in whole seconds. Unless it is zero, the call is a long poll.
+    /// Only the first attempt waits, so that retries have the usual timeouts.
+    pub wait: Duration,
+    /// Older frontends lack the route, so their `not_found` is a reason to fail over during a rolling upgrade.
+    pub is_recent_route: bool,
 }
 
 /// Selects the timeout of each attempt.
@@ -40,6 +47,8 @@ impl Request {
             key: None,
             purpose: None,
             timeout: TimeoutClass::Default,
+            wait: Duration::ZERO,
+            is_recent_route: false,
         }
     }
 

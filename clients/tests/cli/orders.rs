@@ -137,3 +137,42 @@ async fn refusals_have_hints() {
         assert!(code(&output) == 1 && stderr(&output).contains(hint), "{}", stderr(&output));
     }
 }
+
+#[tokio::test]
+async fn orders_show_the_title_and_sku_as_bought_and_what_was_paid_back() {
+    let title = "Camelia Rever - Black/Red, Italian leather, 44";
+    let shown = format!("{title} (SKU CR-44)");
+    let line = |more: Value| {
+        let mut line = json!({
+            "item_id": "3-17", "name": "Camelia Rever - Black/Red, Itali", "price": "1.25", "quantity": 3,
+            "title": title, "sku": "CR-44", "image_url": "https://example.com/44.png",
+        });
+        line.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        line
+    };
+    let bought = json!({ "purchase_id": "p-1", "total": "9.00", "lines": [line(json!({ "seller_id": 4 }))] });
+    assert!(run("buyer", &["buy"], CARD, &bought).await.2.contains(&shown));
+    let (.., receipt) = run("buyer", &["buy", "--json"], CARD, &bought).await;
+    assert_eq!(serde_json::from_str::<Value>(&receipt).unwrap(), bought);
+
+    let lines = [line(json!({ "seller_id": 4, "status": "cancelled" }))];
+    let order = json!({ "purchase_id": "p-1", "total": "9.00", "refunded": "3.75", "lines": lines });
+    let page = json!({ "purchases": [order], "next_cursor": null, "items_purchased": 0 });
+    shows("buyer", &["purchases"], &page, &[&shown, "paid back", "3.75"]).await;
+    let sale = json!({ "purchase_id": "p-1", "at": "noon", "buyer_id": 7, "buyer_name": "A", "status": "cancelled" });
+    let page = json!({ "sales": [line(sale)], "next_cursor": null });
+    shows("seller", &["sales"], &page, &[&shown, "paid back", "3.75"]).await;
+}
+
+#[tokio::test]
+async fn a_search_of_own_items_reads_past_empty_pages() {
+    for format in [&[][..], &["--csv"]] {
+        let pages = [json!({ "items": [], "next_cursor": "3-9" }), json!({ "items": [item()] })];
+        let server = Server::playing(pages.map(|page| Step::ok(&page.to_string()))).await;
+        let args = [&["items", "--search", "bra la"][..], format].concat();
+        let output = Home::new().run("seller", &server.url(), &args).await;
+        assert!(stdout(&output).contains("LM-1"), "{}", stderr(&output));
+        let last = server.seen().pop().unwrap().path;
+        assert!(last.starts_with("/v1/items?q=bra+la&") && last.ends_with("cursor=3-9"), "{last}");
+    }
+}

@@ -1,5 +1,7 @@
 //! A scripted HTTP server on loopback that records its requests.
 
+pub mod feed;
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

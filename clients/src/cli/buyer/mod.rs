@@ -150,7 +150,7 @@ impl Program for Buyer {
             BuyerCommand::Buy(payment) => {
                 let (ship_to, expected_total) = (payment.ship_to.address(), payment.expected_total);
                 purchases::bought(
-                    &client.place_order(&payment.card()?, ship_to.as_ref(), expected_total).await?,
+                    &client.place_order_as(&payment.card()?, ship_to.as_ref(), expected_total).await?,
                 )
             }
             BuyerCommand::Cancel(line) => line.changed(client.cancel(&line.purchase_id, line.item_id).await?),

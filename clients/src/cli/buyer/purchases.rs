@@ -4,14 +4,14 @@ use serde_json::json;
 
 use crate::cli::failure::CliError;
 use crate::cli::items::thumbs;
-use crate::cli::orders::{ship_to, state_cells};
+use crate::cli::orders::{name_cell, ship_to, state_cells};
 use crate::cli::output::Output;
 use crate::cli::paging::{Paging, more};
 use crate::cli::table::{Column, key_values, table};
-use crate::model::{Feedback, Order, OrderLine, Purchase, PurchaseLine};
+use crate::model::{Feedback, ItemDetails, Order, OrderLine, PurchaseLine, Receipt};
 use crate::{BuyerClient, ItemId};
 
-pub(super) fn bought(purchase: &Purchase) -> Result<Output, CliError> {
+pub(super) fn bought(purchase: &Receipt) -> Result<Output, CliError> {
     let human =
         format!("{}\nBought for {}: purchase {}", lines(purchase), purchase.total, purchase.purchase_id);
     Output::new(human, purchase)
@@ -41,10 +41,10 @@ pub(super) fn feedback(item_id: ItemId, feedback: Feedback) -> Result<Output, Cl
     Output::new(human, &feedback)
 }
 
-fn lines(purchase: &Purchase) -> String {
+fn lines(purchase: &Receipt) -> String {
     use Column::{Left, Right};
     let columns = [Left("item"), Left("name"), Right("seller"), Right("price"), Right("quantity")];
-    table(&columns, purchase.lines.iter().map(line))
+    table(&columns, purchase.lines.iter().map(|it| line(&it.line, &it.details)))
 }
 
 /// The id stays outside the table, where a narrow terminal would split it.
@@ -55,6 +55,8 @@ fn order(order: &Order) -> String {
         ("at", order.at.clone().unwrap_or_default()),
         ("total", order.total.to_string()),
     ];
+    let refunded = order.refunded.filter(|amount| amount.0 > 0);
+    heading.extend(refunded.map(|amount| ("paid back", amount.to_string())));
     heading.extend(order.ship_to.as_ref().map(ship_to));
     let columns = [
         Left("item"),
@@ -65,14 +67,15 @@ fn order(order: &Order) -> String {
         Left("status"),
         Left("tracking"),
     ];
-    let row = |it: &OrderLine| line(&it.line).into_iter().chain(state_cells(&it.state)).collect();
+    let row =
+        |it: &OrderLine| line(&it.line, &it.details).into_iter().chain(state_cells(&it.state)).collect();
     key_values(&heading) + &table(&columns, order.lines.iter().map(row))
 }
 
-fn line(line: &PurchaseLine) -> Vec<String> {
+fn line(line: &PurchaseLine, details: &ItemDetails) -> Vec<String> {
     vec![
         line.item_id.to_string(),
-        line.name.clone(),
+        name_cell(&line.name, details),
         line.seller_id.to_string(),
         line.price.to_string(),
         line.quantity.to_string(),

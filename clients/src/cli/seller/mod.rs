@@ -1,5 +1,7 @@
 //! The seller's commands.
 
+mod cursor_file;
+mod events;
 mod listing;
 mod sales;
 
@@ -26,11 +28,19 @@ pub(super) enum SellerCommand {
     Sell(listing::SellArguments),
     /// Show your items, including sold-out ones
     Items {
+        /// Only those that have all of these words or word prefixes
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
         /// Write all of them as CSV, for a spreadsheet or for `import`
         #[arg(long, conflicts_with = "json")]
         csv: bool,
         #[command(flatten)]
         paging: Paging,
+    },
+    /// Show one of your items, with its details
+    Item {
+        /// The item's id, as in 3-17
+        item_id: ItemId,
     },
     /// Put the items of a CSV file on sale
     ///
@@ -46,6 +56,11 @@ pub(super) enum SellerCommand {
         #[command(flatten)]
         paging: Paging,
     },
+    /// Print your order events as JSON lines, oldest first
+    ///
+    /// The types are sale.paid, sale.shipped, sale.cancelled and sale.refunded. Events are kept for 30 days. With
+    /// --cursor-file, a run continues where the last one ended: a kill repeats at most one event, and skips none.
+    Events(events::EventsArguments),
     /// Mark a paid line of a purchase as shipped
     Ship {
         #[command(flatten)]
@@ -120,6 +135,7 @@ impl Program for Seller {
                    agora seller units 3-17 -2\n  \
                    agora seller items --all --json\n  \
                    agora seller sales --status paid\n  \
+                   agora seller events --follow --cursor-file orders.cursor\n  \
                    agora seller shell",
         servers_variable: "AGORA_SELLER_SERVERS",
         session_variable: "AGORA_SELLER_SESSION",
@@ -127,12 +143,22 @@ impl Program for Seller {
     };
 
     fn is_write(command: &SellerCommand) -> bool {
-        use SellerCommand::{Categories, Items, Rating, Sales};
-        !matches!(command, Items { .. } | Sales { .. } | Categories(_) | Rating { .. })
+        use SellerCommand::{Categories, Events, Item, Items, Rating, Sales};
+        !matches!(
+            command,
+            Items { .. } | Item { .. } | Sales { .. } | Events(_) | Categories(_) | Rating { .. }
+        )
     }
 
     fn is_bulk(command: &SellerCommand) -> bool {
-        matches!(command, SellerCommand::Import(_) | SellerCommand::Items { csv: true, .. })
+        use SellerCommand::{Events, Import, Items};
+        matches!(command, Import(_) | Items { csv: true, .. } | Events(_))
+    }
+
+    fn for_json(command: &mut SellerCommand) {
+        if let SellerCommand::Events(events) = command {
+            events.is_json = true;
+        }
     }
 
     fn prepare(command: SellerCommand) -> Result<SellerCommand, CliError> {
@@ -145,11 +171,15 @@ impl Program for Seller {
     async fn run(client: &SellerClient, command: SellerCommand) -> Result<Output, CliError> {
         match command {
             SellerCommand::Sell(item) => listing::sell(client, item).await,
-            SellerCommand::Items { csv: false, paging } => {
-                let (found, next) = items::own(client, &paging).await?;
+            SellerCommand::Items { search, csv: false, paging } => {
+                let (found, next) = items::own(client, &search.unwrap_or_default(), &paging).await?;
                 items::items(&found, next.as_deref())
             }
-            SellerCommand::Items { csv: true, paging } => csv(client, paging).await,
+            SellerCommand::Items { search, csv: true, paging } => {
+                csv(client, &search.unwrap_or_default(), paging).await
+            }
+            SellerCommand::Item { item_id } => items::item(&client.own_item(item_id).await?),
+            SellerCommand::Events(events) => events.run(client).await,
             SellerCommand::Import(import) => import.run(client).await,
             SellerCommand::Sales { status, paging } => sales::list(client, status, &paging).await,
             SellerCommand::Ship { line, tracking } => {
@@ -179,8 +209,8 @@ impl Program for Seller {
     }
 }
 
-async fn csv(client: &SellerClient, paging: Paging) -> Result<Output, CliError> {
-    let rows = items::listed(client, paging).await?;
+async fn csv(client: &SellerClient, search: &str, paging: Paging) -> Result<Output, CliError> {
+    let rows = items::rows(items::own(client, search, &paging.whole()).await?.0);
     let csv = agora_catalog::write_detailed(rows.iter().map(|(id, item, details)| (*id, item, details)));
     Output::new(&csv, &json!({ "csv": csv }))
 }

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use crate::SellerClient;
 use crate::cli::failure::CliError;
-use crate::cli::orders::{ship_to, state_cells};
+use crate::cli::orders::{name_cell, ship_to, state_cells};
 use crate::cli::output::Output;
 use crate::cli::paging::{Paging, more};
 use crate::cli::table::{Column, key_values, table};
 use crate::model::{DetailedSale, LineStatus};
+use crate::{Cents, SellerClient};
 
 pub(super) async fn list(
     client: &SellerClient,
@@ -43,14 +43,23 @@ fn order(lines: &[DetailedSale]) -> String {
         ("buyer", format!("{} ({})", sale.buyer_name, sale.buyer_id)),
     ];
     heading.extend(address.as_ref().map(ship_to));
-    let columns =
-        [Left("item"), Left("name"), Right("price"), Right("quantity"), Left("status"), Left("tracking")];
-    let rows = lines.iter().map(|DetailedSale { sale, state, details, .. }| {
-        let name = if details.title.is_empty() { &sale.name } else { &details.title };
-        let name =
-            if details.sku.is_empty() { name.clone() } else { format!("{name} (SKU {})", details.sku) };
+    let mut columns =
+        vec![Left("item"), Left("name"), Right("price"), Right("quantity"), Left("status"), Left("tracking")];
+    // A column and not a sum, because a page or a filter may show only some of the order's lines.
+    let has_refunds = lines.iter().any(|line| paid_back(line).is_some());
+    columns.extend(has_refunds.then_some(Right("paid back")));
+    let rows = lines.iter().map(|line| {
+        let DetailedSale { sale, state, details, .. } = line;
+        let name = name_cell(&sale.name, details);
+        let refund = has_refunds.then(|| paid_back(line).map(|it| it.to_string()).unwrap_or_default());
         let sold = [sale.item_id.to_string(), name, sale.price.to_string(), sale.quantity.to_string()];
-        sold.into_iter().chain(state_cells(state)).collect()
+        sold.into_iter().chain(state_cells(state)).chain(refund).collect()
     });
     key_values(&heading) + &table(&columns, rows)
+}
+
+fn paid_back(DetailedSale { sale, state, .. }: &DetailedSale) -> Option<Cents> {
+    let is_back =
+        matches!(state.status, LineStatus::Cancelled | LineStatus::Refunded) && !state.refund_pending;
+    is_back.then(|| Cents(sale.price.0.saturating_mul(sale.quantity.into())))
 }
