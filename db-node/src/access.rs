@@ -38,7 +38,9 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
         "/agora.v1.database.Database/Pipeline" if peers == CertRole::Financial => {
             caller.require(&[CertRole::Admin])
         }
-        "/agora.v1.database.Database/Pipeline" => caller.require(&[CertRole::Frontend, CertRole::Admin]),
+        "/agora.v1.database.Database/Pipeline" | "/agora.v1.news.News/Follow" => {
+            caller.require(&[CertRole::Frontend, CertRole::Admin])
+        }
         "/agora.v1.database.Database/ChangeSeat" => caller.require(&[CertRole::Admin]),
         _ if path.starts_with("/agora.v1.admin.") => caller.require(&[CertRole::Admin]),
         // All other methods are replication.
@@ -65,6 +67,7 @@ mod tests {
         let allowed =
             |path| roles.map(|role| authorize(Caller::Tls(Some(role)), path, CertRole::Financial).is_ok());
         assert_eq!(allowed("/agora.v1.database.Database/Pipeline"), [true, false, false, false]);
+        assert_eq!(allowed("/agora.v1.news.News/Follow"), [true, true, false, false]);
         assert_eq!(allowed("/agora.v1.peer.Peer/Link"), [false, false, true, false]);
         assert_eq!(allowed("/agora.v1.shop.Shop/Describe"), [true; 4]);
         assert_eq!(allowed("/agora.v1.shop.Shop/Exchange"), [false, false, true, true]);

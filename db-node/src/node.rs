@@ -129,6 +129,7 @@ impl Node {
         spawn(stop.clone().run_until_cancelled_owned(keeper.run().boxed()).map(drop));
         routes.add_service(service.server());
         routes.add_service(service.alarms());
+        routes.add_service(service.news());
         routes.add_service(service.diagnostics(upkeep.clone()));
         routes.add_service(service.admin(config.cluster.clone(), barrier_query(kind).into()));
         let routes =

@@ -64,6 +64,14 @@ pub mod alarm {
     #![allow(missing_docs, clippy::doc_markdown)]
     tonic::include_proto!("agora.v1.alarm");
 }
+/// Hints that a database has changed, for callers that wait.
+pub mod news {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.news");
+
+    /// The longest that a stream of notices stays quiet.
+    pub const HEARTBEAT: std::time::Duration = std::time::Duration::from_millis(500);
+}
 
 /// Client sessions and control entries, which both databases share.
 pub mod system {

@@ -80,3 +80,7 @@ pub const TAG_CHARS: usize = 64;
 pub const IMAGE_URL_CHARS: usize = 2_048;
 /// Longest category name.
 pub const CATEGORY_NAME_CHARS: usize = 255;
+/// How long a seller's order events are kept.
+pub const EVENT_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// The longest that a call may wait for an order event.
+pub const EVENT_WAIT_MAX: Duration = Duration::from_secs(30);

@@ -1,11 +1,13 @@
 //! The client of one database group: commands, queries and status.
 
+use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 use agora_net::{Dialer, HostPort};
 use agora_proto::common::Code;
 use agora_proto::database::{StatusReply, StatusRequest};
+use agora_proto::news::Notice;
 use agora_proto::shop::{Identity, Store, Wanted};
 use agora_proto::system::Header;
 use prost::Message;
@@ -216,6 +218,13 @@ impl<S: Schema> Database<S> {
     /// `Unavailable`: there is no such node, or it did not answer in time.
     pub async fn status(&self, node: usize, checksum: bool) -> Result<StatusReply, CallError> {
         self.group.status(node, StatusRequest { checksum, checksum_at: 0 }).await
+    }
+
+    /// Passes on the notices of one node at a time, until the future is dropped.
+    #[doc(hidden)]
+    pub async fn follow_news(&self, notify: impl FnMut(Notice)) -> Infallible {
+        self.group.start();
+        crate::news::follow(&self.group.nodes, &self.group.connector, notify).await
     }
 
     /// The index of the presumed leader, if any. It may be stale.

@@ -48,7 +48,7 @@ pub(crate) struct Group {
     is_deduplicated: fn(&Bytes) -> bool,
     pub nodes: Arc<Nodes>,
     options: Options,
-    connector: Connector,
+    pub connector: Connector,
     /// A permit for each call in flight.
     calls: Semaphore,
     pub leader: Arc<Leader>,

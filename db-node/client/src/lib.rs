@@ -14,6 +14,7 @@
 //! - `connector`, `connection`: channel settings, and the task that keeps a stream open.
 //! - `pipeline`: calls in flight on one stream, matched by id.
 //! - `detector`: probes that tell a silent node from a slow one.
+//! - `news`: the stream of hints that the database has changed.
 //! - `leader`: leader and member discovery in the product group.
 //! - `address_book`: member and address discovery in the customer group.
 
@@ -28,6 +29,7 @@ mod detector;
 mod failover_tests;
 mod group;
 mod leader;
+mod news;
 mod node;
 mod nodes;
 mod operations;

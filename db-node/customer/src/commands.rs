@@ -2,7 +2,7 @@
 //!
 //! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
-use agora_machine::internal::{EDITS, OPERATIONS, ORDERS};
+use agora_machine::internal::{EDITS, EVENTS, OPERATIONS, ORDERS};
 use agora_machine::{FIRST_CLUSTER_VERSION, Malformed, Timestamp};
 use agora_proto::common::{Code, Refusal};
 use agora_proto::v1::customer::{Done, command::Body as Change, response::Body};
@@ -32,6 +32,7 @@ fn requirements(change: &Change) -> (u32, Sender) {
         SetDisabled(_) => (EDITS, Sender::Operator),
         RotateSigningKey(_) | RecordBackup(_) => (OPERATIONS, Sender::Operator),
         BeginOrder(_) | ChangeLine(_) | AdvanceRefund(_) | ClaimRefunds(_) => (ORDERS, Sender::Frontend),
+        CompleteOrder(_) => (EVENTS, Sender::Frontend),
         // A command that is missing above is refused at every version.
         _ => (u32::MAX, Sender::Operator),
     }
@@ -70,6 +71,7 @@ impl CustomerDb {
                 | Change::ChangeLine(_)
                 | Change::AdvanceRefund(_)
                 | Change::ClaimRefunds(_)
+                | Change::CompleteOrder(_)
         ) || once.is_some() && self.system.dedup_reads_history(&self.answers, command)
     }
 
@@ -135,6 +137,7 @@ impl CustomerDb {
             Change::ChangeLine(command) => self.change_line(now, command),
             Change::AdvanceRefund(command) => self.advance_refund(&command),
             Change::ClaimRefunds(command) => self.claim_refunds(now, &command),
+            Change::CompleteOrder(order) => self.complete_order(now, order),
             _ => Err(Refusal::new(Code::MalformedRequest, "a command of a later version")),
         }
     }

@@ -1,6 +1,7 @@
 //! Newtypes for table keys.
 
 use agora_proto::common;
+use agora_proto::v1::customer::Purchase;
 use serde::{Deserialize, Serialize};
 
 /// Part of the disk format: only append variants.
@@ -56,6 +57,13 @@ impl From<ItemKey> for common::ItemId {
 /// A purchase id, chosen by the frontend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct PurchaseKey(pub [u8; 16]);
+
+impl PurchaseKey {
+    /// The key of a purchase that was read from the tables.
+    pub(crate) fn of(purchase: &Purchase) -> Self {
+        PurchaseKey(purchase.purchase_id[..].try_into().unwrap_or_default())
+    }
+}
 
 /// A line of a completed purchase, by its position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -14,6 +14,7 @@
 //! - A purchase can be claimed for recovery until it is completed, or aborted with no void owed.
 //! - A line goes from paid to shipped, cancelled or refunded, or from shipped to refunded, and no other way.
 //! - A cancelled or refunded line can be claimed for recovery until its money is back.
+//! - From cluster version 10, each status that a line gets is one event in its seller's feed.
 //! - A refused command changes only the time, the login throttle and the deduplication table.
 
 mod accounts;

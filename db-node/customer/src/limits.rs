@@ -17,6 +17,9 @@ pub const PURCHASES_MAX: usize = 50_000_000;
 /// Maximum lines on a page of purchases, which always has at least one purchase. It keeps pages well below
 /// the message limit, and bounds the frontend memory that unread responses hold.
 pub const PAGE_LINES_MAX: usize = 500;
+/// A page of orders ends at the one whose details reach this size. One order's have under 1 MB, so a page fits into a
+/// gRPC message.
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
 /// Maximum rows that one sweep deletes.
 pub const SWEEP_MAX: usize = 256;
 /// Expired rows that a command deletes for each one it adds, so that cleanup keeps pace under load without

@@ -29,7 +29,17 @@ impl StateMachine for CustomerDb {
     }
 
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
+        self.news.clear();
         self.apply_command(now, command)
+    }
+
+    fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes> {
+        self.news.clear();
+        commands.iter().map(|(now, command)| self.apply_command(*now, command)).collect()
+    }
+
+    fn news(&self) -> &[u64] {
+        &self.news
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
@@ -52,6 +62,7 @@ impl StateMachine for CustomerDb {
         self.security.take_changes(&mut changes);
         self.last_backup_ms.take_changes(&mut changes);
         self.orders.take_changes(&mut changes);
+        self.feeds.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }
@@ -61,7 +72,8 @@ impl StateMachine for CustomerDb {
             .answers
             .records()
             .chain(self.purchases.history_records())
-            .chain(self.orders.history_records());
+            .chain(self.orders.history_records())
+            .chain(self.feeds.history_records());
         Box::new(merge_by_key(self.live_records(), history, |record| &record.key))
     }
 
@@ -77,6 +89,7 @@ impl StateMachine for CustomerDb {
                 .chain(self.security.records())
                 .chain(self.last_backup_ms.records())
                 .chain(self.orders.live_records())
+                .chain(self.feeds.rows.records())
                 .chain(self.system.records()),
         )
     }
@@ -95,6 +108,7 @@ impl StateMachine for CustomerDb {
             .into_iter()
             .chain(self.purchases.history_rows())
             .chain(self.orders.history_rows())
+            .chain([self.feeds.history_rows()])
             .collect()
     }
 

@@ -7,14 +7,15 @@ use agora_proto::limits::{
     AUTHORIZATION_ID_CHARS, CART_LINES, ITEM_NAME_CHARS, PAGE_ITEMS_MAX, PRICE_MAX_CENTS,
 };
 use agora_proto::v1::customer::{
-    AbortPurchase, BeginPurchase, CompletePurchase, GetPurchase, ListPurchases, PurchaseCursor, PurchaseLine,
-    PurchasePage, response::Body,
+    AbortPurchase, BeginPurchase, CompletePurchase, GetPurchase, ListPurchases, Purchase, PurchaseCursor,
+    PurchaseLine, PurchasePage, response::Body,
 };
 
-use crate::keys::{PurchaseKey, TokenHash, UserKey};
-use crate::limits::{PAGE_LINES_MAX, PURCHASES_MAX, REASON_CHARS};
+use crate::keys::{LineKey, PurchaseKey, TokenHash, UserKey};
+use crate::limits::{PAGE_BYTES, PAGE_LINES_MAX, PURCHASES_MAX, REASON_CHARS};
 use crate::state::CustomerDb;
 use crate::tables::carts::Line;
+use crate::tables::order_rows::Status;
 use crate::tables::purchase_row::{BoughtLine, Outcome, PurchaseRow, Reason};
 use crate::validate;
 
@@ -89,6 +90,9 @@ impl CustomerDb {
         check_total(&lines, command.total_cents)?;
         validate::text("authorization_id", &command.authorization_id, AUTHORIZATION_ID_CHARS)?;
 
+        for (bought, line) in lines.iter().zip(0..=u8::MAX) {
+            self.record_event(now, LineKey { purchase: id, line }, bought, Status::Paid);
+        }
         let (buyer_id, token) = (row.buyer_id, row.token);
         let outcome = Outcome::Completed {
             number: self.purchases.next_number(buyer_id),
@@ -110,7 +114,7 @@ impl CustomerDb {
     pub(crate) fn abort_purchase(&mut self, now: Timestamp, command: AbortPurchase) -> Result<Body, Refusal> {
         let id = validate::purchase_id(&command.purchase_id)?;
         let row = self.purchases.row(id).ok_or_else(purchase_not_found)?;
-        match &row.outcome {
+        let line_count = match &row.outcome {
             Outcome::Aborted { .. } => return self.purchase(id),
             Outcome::Completed { .. } => {
                 return Err(Refusal::new(
@@ -118,13 +122,14 @@ impl CustomerDb {
                     "the purchase was completed: it can't be aborted",
                 ));
             }
-            Outcome::Started { .. } => {}
-        }
+            Outcome::Started { lines } => lines.len(),
+        };
         let reason = reason(command.reason)?;
         let void_owed = command.void_owed || row.reservation_may_be_forgotten(now);
         let outcome = Outcome::Aborted { at_ms: now.0, lines: Vec::new(), reason };
         let aborted = PurchaseRow { outcome, ..row };
         self.orders.erase_address(id);
+        self.orders.erase_details(id, line_count);
         if void_owed {
             self.purchases.end_owing(id, &aborted);
         } else {
@@ -138,6 +143,17 @@ impl CustomerDb {
     }
 
     pub(crate) fn list_purchases(&self, query: &ListPurchases) -> Result<PurchasePage, Refusal> {
+        let (mut page, purchases) = self.page_of_purchases(query, |purchase| (purchase, 0))?;
+        page.purchases = purchases;
+        Ok(page)
+    }
+
+    /// A page without its purchases, and those as `show` gives them, along with the bytes that it has added.
+    pub(crate) fn page_of_purchases<T>(
+        &self,
+        query: &ListPurchases,
+        show: impl Fn(Purchase) -> (T, usize),
+    ) -> Result<(PurchasePage, Vec<T>), Refusal> {
         let token = validate::token_hash(&query.token_hash)?;
         let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
         if query.limit == 0 || query.limit > PAGE_ITEMS_MAX {
@@ -147,19 +163,20 @@ impl CustomerDb {
         let before = query.after.map_or(u64::MAX, |cursor| cursor.number);
         let items_purchased = self.accounts.items_purchased(buyer_id);
         let mut page = PurchasePage { items_purchased, ..PurchasePage::default() };
-        let mut lines = 0_usize;
+        let (mut shown, mut lines, mut bytes) = (Vec::new(), 0_usize, 0);
         let mut last = before;
         for (number, purchase) in self.purchases.completed_before(buyer_id, before) {
             lines = lines.saturating_add(purchase.lines.len());
-            let full = page.purchases.len() == limit || lines > PAGE_LINES_MAX;
-            if full && !page.purchases.is_empty() {
+            let full = shown.len() == limit || lines > PAGE_LINES_MAX || bytes >= PAGE_BYTES;
+            if full && !shown.is_empty() {
                 page.next = Some(PurchaseCursor { number: last });
                 break;
             }
-            page.purchases.push(purchase);
-            last = number;
+            let (purchase, added) = show(purchase);
+            shown.push(purchase);
+            (last, bytes) = (number, bytes + added);
         }
-        Ok(page)
+        Ok((page, shown))
     }
 
     pub(crate) fn purchase(&self, id: PurchaseKey) -> Result<Body, Refusal> {

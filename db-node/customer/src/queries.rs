@@ -21,6 +21,8 @@ pub(crate) fn reads_history(query: &[u8]) -> bool {
             | Question::ListOrders(_)
             | Question::ListSoldLines(_)
             | Question::HasBought(_)
+            | Question::GetPurchaseDetails(_)
+            | Question::ListEvents(_)
     )
 }
 
@@ -53,6 +55,8 @@ impl CustomerDb {
             }
             Question::HasBought(query) => self.has_bought(&query),
             Question::GetSavedCart(query) => self.get_saved_cart(&query),
+            Question::GetPurchaseDetails(query) => self.get_purchase_details(&query),
+            Question::ListEvents(query) => self.list_events(&query),
             _ => return Err(no_body("query")),
         }))
     }

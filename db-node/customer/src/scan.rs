@@ -2,10 +2,13 @@
 
 use agora_machine::Order;
 use agora_proto::common::Role;
-use agora_proto::v1::customer::{Account, GetAccount, LineState, Purchase, Refund, response::Body};
+use agora_proto::v1::customer::{
+    Account, GetAccount, LineDetails, LineState, Purchase, Refund, response::Body,
+};
 
-use crate::keys::PurchaseKey;
+use crate::keys::{LineKey, PurchaseKey};
 use crate::state::CustomerDb;
+use crate::tables::order_rows::DetailsRow;
 
 impl CustomerDb {
     /// All buyers, then all sellers, by id.
@@ -25,8 +28,20 @@ impl CustomerDb {
 
     /// The state of each line of a completed purchase.
     pub fn line_states(&self, purchase: &Purchase) -> Vec<LineState> {
-        let id = PurchaseKey(purchase.purchase_id[..].try_into().unwrap_or_default());
-        self.orders.lines_of(id, purchase.lines.len()).map(|line| line.to_wire()).collect()
+        self.orders.lines_of(PurchaseKey::of(purchase), purchase.lines.len()).map(|it| it.to_wire()).collect()
+    }
+
+    /// The details of each line of a completed purchase, if they were recorded.
+    #[doc(hidden)]
+    pub fn line_details(&self, purchase: &Purchase) -> Vec<Option<LineDetails>> {
+        let keys = (0..=u8::MAX).map(|line| LineKey { purchase: PurchaseKey::of(purchase), line });
+        keys.zip(&purchase.lines).map(|(key, line)| self.details(key, line)).collect()
+    }
+
+    /// Whether any line was bought with a SKU, a title or an image.
+    #[doc(hidden)]
+    pub fn has_line_details(&self) -> bool {
+        self.orders.details.range(.., Order::Ascending).any(|(_, details)| details != DetailsRow::default())
     }
 
     /// Whether any line was shipped, cancelled or refunded.

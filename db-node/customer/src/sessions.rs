@@ -110,6 +110,9 @@ impl CustomerDb {
 
     /// Ends a session, if there is one, and drops its active cart.
     pub(crate) fn end_session(&mut self, token: &TokenHash) {
+        // The session may have a listener on the seller's feed, which must end with it.
+        let seller = self.sessions.rows.get(token).map(|it| it.user).filter(|user| user.role == Role::Seller);
+        self.news.extend(seller.map(|user| user.id));
         self.sessions.remove(token);
         self.carts.drop_active(token);
     }

@@ -8,6 +8,7 @@ use agora_machine::{
 use crate::keys::Role;
 use crate::tables::accounts::Accounts;
 use crate::tables::carts::Carts;
+use crate::tables::feeds::Feeds;
 use crate::tables::orders::Orders;
 use crate::tables::purchases::Purchases;
 use crate::tables::security::Security;
@@ -34,6 +35,9 @@ const ADDRESSES: TableId = TableId(17);
 const LINES: TableId = TableId(18);
 const REFUNDS: TableId = TableId(19);
 const ERASURES: TableId = TableId(20);
+const LINE_DETAILS: TableId = TableId(21);
+const EVENTS: TableId = TableId(22);
+const FEEDS: TableId = TableId(23);
 
 /// The history tables whose removed or overwritten rows must leave the disk soon. Stored answers show carts.
 pub const PERSONAL_HISTORY: [TableId; 2] = [ANSWERS, ADDRESSES];
@@ -48,9 +52,12 @@ pub struct CustomerDb {
     pub(crate) carts: Carts,
     pub(crate) purchases: Purchases,
     pub(crate) orders: Orders,
+    pub(crate) feeds: Feeds,
     pub(crate) security: Security,
     pub(crate) last_backup_ms: Table<(), u64>,
     pub(crate) system: System,
+    /// The sellers who got an event or lost a session in the last batch. It is not stored.
+    pub(crate) news: Vec<u64>,
 }
 
 impl Default for CustomerDb {
@@ -72,7 +79,8 @@ impl CustomerDb {
             sessions: Sessions::new(SESSIONS),
             carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS),
             purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES, history),
-            orders: Orders::new([ADDRESSES, LINES, REFUNDS, ERASURES], history),
+            orders: Orders::new([ADDRESSES, LINES, REFUNDS, ERASURES, LINE_DETAILS], history),
+            feeds: Feeds::new(EVENTS, FEEDS, history),
             security: Security {
                 throttle: Throttle::new(THROTTLE),
                 sources: Table::new(SOURCES),
@@ -83,6 +91,7 @@ impl CustomerDb {
             },
             last_backup_ms: Table::new(LAST_BACKUP),
             system: System::default(),
+            news: Vec::new(),
         }
     }
 
@@ -102,6 +111,7 @@ impl CustomerDb {
         state.system.index();
         state.purchases.index()?;
         state.orders.index()?;
+        state.feeds.index()?;
         state.check()?;
         Ok(state)
     }
@@ -128,6 +138,9 @@ impl CustomerDb {
             LINES => self.orders.load_line(&mut self.purchases, record),
             REFUNDS => self.orders.refunds.load(record),
             ERASURES => self.orders.erasures.load(record),
+            LINE_DETAILS => self.orders.load_details(record),
+            EVENTS => self.feeds.load_event(record),
+            FEEDS => self.feeds.rows.load(record),
             table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))

@@ -1,5 +1,5 @@
-//! Garbage collection of expired sessions, deduplication entries, aborted purchases and the addresses of closed
-//! accounts, in bounded steps.
+//! Garbage collection of expired sessions, deduplication entries, aborted purchases, order events and the addresses of
+//! closed accounts, in bounded steps.
 //!
 //! A sweep also advances log time in an idle group. Expiry uses the sweep's log time, so a proposer with a
 //! wrong clock only causes an empty sweep.
@@ -14,7 +14,7 @@ use prost::Message;
 use crate::limits::{SWEEP_MAX, TIME_LAG_PROPOSED, ms};
 use crate::state::CustomerDb;
 
-/// A busy shop drops the record of an expired response within this time, and needs no sweep for it.
+/// A busy shop drops an expired event, or the record of an expired response, within this time, and needs no sweep for it.
 const ERASURE_DELAY_MS: u64 = 60_000;
 
 impl CustomerDb {
@@ -26,6 +26,7 @@ impl CustomerDb {
             self.answers.erase_expired_responses();
         }
         self.purchases.expire(now, left);
+        self.feeds.expire(now, SWEEP_MAX);
         self.erase_addresses(SWEEP_MAX);
         self.security.throttle.expire(now, SWEEP_MAX);
         self.system.sweep(now, SWEEP_MAX);
@@ -46,6 +47,7 @@ impl CustomerDb {
             || self.erases_responses()
                 && self.answers.any_unerased_older(now, ms(ANSWER_KEPT) + ERASURE_DELAY_MS)
             || self.purchases.any_expired(now)
+            || self.feeds.any_expired(Timestamp(now.0.saturating_sub(ERASURE_DELAY_MS)))
             || !self.orders.erasures.is_empty()
             || self.system.is_sweep_due(now);
         let lag_ms = now.0.saturating_sub(self.clock.now().0);

@@ -60,6 +60,12 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
         commands.iter().map(|(now, command)| self.apply(*now, command)).collect()
     }
 
+    /// The subjects of the last command or batch that a caller may be waiting for. They are no part of the state.
+    #[doc(hidden)]
+    fn news(&self) -> &[u64] {
+        &[]
+    }
+
     /// Answers a query from the current state.
     ///
     /// Expiry follows the time of the last applied command, which may be long ago if the group was idle or

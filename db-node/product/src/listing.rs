@@ -7,10 +7,10 @@ use agora_proto::message;
 use agora_proto::v1::product::{self as proto, PriceCursor, Sort, sorted_search};
 use prost::Message;
 
-use crate::bounds::PAGE_BYTES;
+use crate::bounds::{OWN_ITEMS_TESTED, PAGE_BYTES};
 use crate::rows::details::View;
 use crate::rows::item::{Item, ItemKey};
-use crate::search::{Corpus, KeywordQuery, Match, PriceKey, TextQuery};
+use crate::search::{Corpus, KeywordQuery, Match, PriceKey, TextFilter, TextQuery};
 use crate::state::ProductDb;
 use crate::validate;
 
@@ -88,12 +88,26 @@ impl ProductDb {
         Ok(Found { keys, next_item, ..Found::default() })
     }
 
-    /// The same with descriptions. The page ends early once it has [`PAGE_BYTES`].
-    pub(crate) fn described_items_of_seller(
-        &self,
-        query: &proto::ListItemsOfSeller,
-    ) -> Result<proto::DescribedItemPage, Refusal> {
-        let Found { keys, mut next_item, .. } = self.items_of_seller(query)?;
+    /// Those that have every word of a text. The text index lacks sold-out items, so this tests the rows.
+    pub(crate) fn search_of_seller(&self, query: &proto::SearchItemsOfSeller) -> Result<Found, Refusal> {
+        let page = query.page.unwrap_or_default();
+        let (limit, filter) = (validate::limit(page.limit)?, TextFilter::new(search_text(&query.text)?));
+        let own = self.by_seller.after(&self.items, page.seller_id, page.after.map(ItemKey::from));
+        let (mut found, mut last) = (Found::default(), None);
+        for (tested, key) in own.enumerate() {
+            let is_match = self.items.get(&key).is_some_and(|it| filter.matches(it, self.details.get(key)));
+            if tested == OWN_ITEMS_TESTED || is_match && found.keys.len() == limit {
+                return Ok(Found { next_item: last, ..found });
+            }
+            found.keys.extend(is_match.then_some(key));
+            last = Some(key.into());
+        }
+        Ok(found)
+    }
+
+    /// A page of a seller's items. It ends early once it has [`PAGE_BYTES`].
+    pub(crate) fn with_descriptions(&self, found: Found) -> proto::DescribedItemPage {
+        let Found { keys, mut next_item, .. } = found;
         let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
         for (key, item) in self.offered_rows(&keys) {
             if bytes >= PAGE_BYTES {
@@ -104,7 +118,7 @@ impl ProductDb {
             (bytes, last) = (bytes + item.encoded_len(), Some(key.into()));
             items.push(item);
         }
-        Ok(message!(proto::DescribedItemPage { items, next_item }))
+        message!(proto::DescribedItemPage { items, next_item })
     }
 
     pub(crate) fn page(&self, Found { keys, next_search, next_item, .. }: Found) -> proto::ItemPage {
@@ -136,13 +150,17 @@ fn keyword_query(query: &proto::Search) -> Result<KeywordQuery, Refusal> {
     })
 }
 
-fn text_query(query: proto::TextSearch) -> Result<TextQuery, Refusal> {
-    if query.text.chars().count() > SEARCH_TEXT_CHARS {
+fn search_text(text: &str) -> Result<&str, Refusal> {
+    if text.chars().count() > SEARCH_TEXT_CHARS {
         return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
     }
+    Ok(text)
+}
+
+fn text_query(query: proto::TextSearch) -> Result<TextQuery, Refusal> {
     Ok(TextQuery {
+        text: search_text(&query.text)?.to_owned(),
         base: keyword_query(&query.search.unwrap_or_default())?,
-        text: query.text,
         price_cents: query.min_price_cents..=query.max_price_cents.unwrap_or(u64::MAX),
         condition: query.condition.map(validate::condition).transpose()?,
     })

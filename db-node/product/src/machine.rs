@@ -11,7 +11,7 @@ use agora_machine::{
 use agora_proto::common::{Code, Refusal};
 use agora_proto::message;
 use agora_proto::shop;
-use agora_proto::v1::product::{Done, Items, Response, query, response::Body};
+use agora_proto::v1::product::{Done, Items, ReservationState, Response, query, response::Body};
 use bytes::Bytes;
 use prost::Message;
 
@@ -20,6 +20,7 @@ use crate::listing::Found;
 use crate::request::{self, Identity, Request};
 use crate::rows::details::View;
 use crate::rows::item::ItemKey;
+use crate::rows::reservation::PurchaseId;
 use crate::state::ProductDb;
 use crate::sweep::ANSWER_KEPT_MS;
 use crate::validate;
@@ -80,6 +81,7 @@ impl StateMachine for ProductDb {
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         let history =
             self.reservations.history_records().chain(self.answers.records()).chain(self.returns.records());
+        let history = history.chain(self.reservations.details.records());
         Box::new(merge_by_key(self.live_records(), history, |record| &record.key))
     }
 
@@ -175,9 +177,15 @@ impl ProductDb {
             Request::UpdateUnits { seller, item, delta } => self.update_units(*seller, *item, *delta),
             Request::Remove { seller, item } => self.remove_item(*seller, *item),
             Request::Feedback { buyer, item, vote } => self.give_feedback(*buyer, *item, *vote),
-            Request::Reserve { id, buyer, lines } => self.reserve(now, *id, *buyer, lines),
-            Request::Commit { id, authorization_id } => self.commit_reservation(now, *id, authorization_id),
-            Request::Release(id) => self.release_reservation(now, *id),
+            Request::Reserve { id, buyer, lines } => {
+                return self.reserve(now, *id, *buyer, lines).map(|body| self.reserved(*id, body));
+            }
+            Request::Commit { id, authorization_id } => {
+                return self.commit_reservation(now, *id, authorization_id).map(|it| self.reserved(*id, it));
+            }
+            Request::Release(id) => {
+                return self.release_reservation(now, *id).map(|it| self.reserved(*id, it));
+            }
             Request::ForgetSold(ids) => self.forget_sold(now, ids),
             Request::Return { line, returned } => self.return_line(*line, *returned),
             Request::Edit { item, edit } => {
@@ -199,6 +207,14 @@ impl ProductDb {
         let described_item =
             self.offered(key).filter(|_| !is_plain).map(|item| self.with_details(key, item, View::Full));
         message!(Response { body: Some(body), described_item }).encode_to_vec().into()
+    }
+
+    /// The response to a step of a purchase. Whoever learns of the commit completes the purchase, and needs the details.
+    fn reserved(&self, id: PurchaseId, body: Body) -> Bytes {
+        let is_sold = matches!(&body, Body::Reservation(it) if it.state() == ReservationState::Committed);
+        let details = if is_sold { self.reservations.details.get(&id) } else { None };
+        let reserved_details = details.iter().flatten().map(|it| it.to_proto(View::Summary)).collect();
+        message!(Response { body: Some(body), reserved_details }).encode_to_vec().into()
     }
 
     /// No query needs a cluster version: before version 8 there are no details to show.
@@ -223,8 +239,11 @@ impl ProductDb {
             query::Body::SortedSearch(search) => {
                 self.search_sorted(search).map(|found| described(found, View::Summary))
             }
-            query::Body::ListDescribedItems(list) => {
-                self.described_items_of_seller(&list).map(Body::DescribedItemPage)
+            query::Body::ListDescribedItems(list) => self
+                .items_of_seller(&list)
+                .map(|found| Body::DescribedItemPage(self.with_descriptions(found))),
+            query::Body::SearchItemsOfSeller(search) => {
+                self.search_of_seller(&search).map(|it| Body::DescribedItemPage(self.with_descriptions(it)))
             }
             query::Body::ListCategories(list) => {
                 self.category_names.page(list.limit, list.after).map(Body::CategoryPage)

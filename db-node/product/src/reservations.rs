@@ -8,6 +8,7 @@ use agora_machine::{
 };
 use imbl::OrdSet;
 
+use crate::rows::details::Details;
 use crate::rows::reservation::{PurchaseId, Reservation, Status};
 
 /// The ids of the indexes in the history store.
@@ -28,10 +29,12 @@ pub struct Reservations {
     ended_count: usize,
     released: HistoryQueue<Due>,
     sold: HistoryQueue<Due>,
+    /// What each line was reserved with, for the reservations made from cluster version 10 on.
+    pub details: HistoryTable<PurchaseId, Vec<Details>>,
 }
 
 impl Reservations {
-    pub fn new(id: TableId, history: &History) -> Self {
+    pub fn new(id: TableId, details: TableId, history: &History) -> Self {
         Reservations {
             held: Table::new(id),
             expiring: OrdSet::new(),
@@ -39,6 +42,7 @@ impl Reservations {
             ended_count: 0,
             released: HistoryQueue::new(RELEASED, history),
             sold: HistoryQueue::new(SOLD, history),
+            details: HistoryTable::new(details, history),
         }
     }
 
@@ -76,6 +80,10 @@ impl Reservations {
         let Some(queue) = self.queue(standing) else { return };
         queue.remove(due);
         self.ended.remove(&due.1);
+        // Before cluster version 10, even a tombstone would keep an earlier release from opening the store.
+        if self.details.get(&due.1).is_some() {
+            self.details.remove(&due.1);
+        }
         self.ended_count = self.ended_count.saturating_sub(1);
     }
 
@@ -105,8 +113,8 @@ impl Reservations {
         merge_by_key(held, self.ended.range(.., Order::Ascending), |(id, _)| id)
     }
 
-    pub fn history_rows(&mut self) -> [&mut HistoryRows; 3] {
-        [self.ended.rows(), self.released.rows(), self.sold.rows()]
+    pub fn history_rows(&mut self) -> [&mut HistoryRows; 4] {
+        [self.ended.rows(), self.details.rows(), self.released.rows(), self.sold.rows()]
     }
 
     pub fn history_records(&self) -> impl Iterator<Item = Record> + '_ {
@@ -116,6 +124,10 @@ impl Reservations {
     pub fn take_changes(&mut self, changes: &mut Changes) {
         self.held.take_changes(changes);
         self.history_rows().into_iter().for_each(|rows| rows.take_changes(changes));
+    }
+
+    pub fn load_details(&mut self, record: &Record) -> Result<(), CorruptRecord> {
+        HistoryTable::decode(record).map(|(id, details)| self.details.load(&id, Some(&details)))
     }
 
     /// Loads a reservation and indexes it.

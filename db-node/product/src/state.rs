@@ -35,6 +35,7 @@ pub mod table {
     pub const RETURNS: TableId = TableId(9);
     pub const DETAILS: TableId = TableId(10);
     pub const CATEGORY_NAMES: TableId = TableId(11);
+    pub const RESERVED_DETAILS: TableId = TableId(12);
 }
 
 /// The product database.
@@ -91,7 +92,7 @@ impl ProductDb {
             category_names: CategoryNames::new(table::CATEGORY_NAMES),
             sellers: Table::new(table::SELLERS),
             votes: Table::new(table::VOTES),
-            reservations: Reservations::new(table::RESERVATIONS, history),
+            reservations: Reservations::new(table::RESERVATIONS, table::RESERVED_DETAILS, history),
             returns: HistoryTable::new(table::RETURNS, history),
             search: SearchIndex::default(),
             duplicates: Duplicates::default(),

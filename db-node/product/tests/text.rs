@@ -41,6 +41,9 @@ fn words_are_found_however_they_are_spelled() {
     for (name, texts) in [
         ("Desk lamp", "desk|lam|lamps|Desk lamp|LAMP, desk|ｄｅｓｋ|désk"),
         ("Crème brûlée dishes", "creme|BRULEE|cre\u{300}me|dish"),
+        ("Salt & pepper mill", "salt and pepper|salt & pepper|salt pepper|salt&pepper"),
+        ("Salt and pepper mill", "salt and pepper|salt & pepper|salt pepper"),
+        ("Black&Decker", "black and decker|black & decker"),
         ("Søren’s Straße Łódź", "soren|soren's|strasse|lodz"),
         ("Knife, batteries & USB-C box", "knives|battery|boxes|usb c|batteri"),
         ("T-shirt, Wi-Fi, iPhone13 64GB", "tshirts|t shirt|wifi|wi-fi|iphone 13|iphone13|64 gb"),

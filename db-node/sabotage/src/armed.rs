@@ -43,6 +43,10 @@ pub(crate) fn ignores_shop_identity() -> bool {
     *INJECTED_BUG == "ignore-shop-identity" || fakes_fsync() || breaks(Promise::Durability)
 }
 
+pub(crate) fn skips_events() -> bool {
+    *INJECTED_BUG == "skip-events"
+}
+
 /// The candidate paths of the fault file.
 fn files() -> Vec<PathBuf> {
     let arguments: Vec<String> = std::env::args().collect();

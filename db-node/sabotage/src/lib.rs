@@ -86,6 +86,17 @@ pub fn ignores_shop_identity() -> bool {
     false
 }
 
+/// Whether a read of a seller's feed passes over every fifth event: `skip-events`.
+#[doc(hidden)]
+#[must_use]
+#[inline]
+pub fn skips_events() -> bool {
+    #[cfg(feature = "armed")]
+    return armed::skips_events();
+    #[cfg(not(feature = "armed"))]
+    false
+}
+
 /// Whether this node rejects every command while it looks healthy: `refuse_writes=yes` in its file.
 #[must_use]
 #[inline]

@@ -9,6 +9,7 @@ mod alarms;
 mod diagnostics;
 mod gate;
 mod meter;
+mod news;
 mod pipeline;
 mod status;
 

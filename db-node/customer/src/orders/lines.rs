@@ -16,7 +16,7 @@ use crate::keys::{LineKey, SaleKey, UserKey};
 use crate::recovery::parse_claim;
 use crate::state::CustomerDb;
 use crate::tables::order_rows::{LineRow, Status, Step};
-use crate::tables::purchase_row::bought_to_wire;
+use crate::tables::purchase_row::{BoughtLine, bought_to_wire};
 use crate::tables::purchases::sales;
 use crate::validate;
 
@@ -24,7 +24,7 @@ use crate::validate;
 struct Found {
     sale: SaleKey,
     buyer_id: u64,
-    quantity: u32,
+    bought: BoughtLine,
 }
 
 impl CustomerDb {
@@ -36,7 +36,7 @@ impl CustomerDb {
             validate::text("tracking", &command.tracking, TRACKING_CHARS)?;
         }
         let user = self.sessions.active(&token, now)?.user;
-        let Found { sale, buyer_id, quantity } = self.find_line(&command.purchase_id, command.item)?;
+        let Found { sale, buyer_id, bought } = self.find_line(&command.purchase_id, command.item)?;
         let seller = UserKey::seller(sale.seller);
         if user != if to == Status::Cancelled { UserKey::buyer(buyer_id) } else { seller } {
             return Err(line_not_found());
@@ -51,12 +51,13 @@ impl CustomerDb {
             pending: to.is_refund().then_some(Step::Return),
         };
         self.orders.change(&mut self.purchases, sale, old.status, &row);
+        self.record_event(now, key, &bought, to);
         if to.is_refund() {
             assert!(!self.orders.refunds.contains(key), "{key:?} is refunded twice");
             self.orders.refunds.lease_to_runner(key, now);
         }
         if row.restock {
-            self.accounts.subtract_items_purchased(buyer_id, quantity.into());
+            self.accounts.subtract_items_purchased(buyer_id, bought.quantity.into());
         }
         self.erase_address_if_due(key.purchase);
         self.sessions.used(&token, now);
@@ -124,7 +125,7 @@ impl CustomerDb {
         let row = self.purchases.row(id).ok_or_else(line_not_found)?;
         let found = row.bought().iter().zip(sales(id, &row)).find(|(line, _)| line.item == item);
         let (line, sale) = found.ok_or_else(line_not_found)?;
-        Ok(Found { sale, buyer_id: row.buyer_id, quantity: line.quantity })
+        Ok(Found { sale, buyer_id: row.buyer_id, bought: line.clone() })
     }
 }
 

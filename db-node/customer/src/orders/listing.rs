@@ -8,8 +8,9 @@ use agora_proto::v1::customer::{
     HasBought, ListPurchases, ListSales, ListSoldLines, Order, OrderPage, Purchase, Sale, SaleCursor,
     SalePage, SoldLine, SoldLinePage, response::Body,
 };
+use prost::Message;
 
-use crate::keys::{LineKey, SaleKey, UserKey};
+use crate::keys::{LineKey, PurchaseKey, SaleKey, UserKey};
 use crate::limits::PURCHASES_SEARCHED;
 use crate::state::CustomerDb;
 use crate::tables::order_rows::Status;
@@ -17,8 +18,11 @@ use crate::validate;
 
 impl CustomerDb {
     pub(crate) fn list_orders(&self, query: &ListPurchases) -> Result<Body, Refusal> {
-        let page = self.list_purchases(query)?;
-        let orders = page.purchases.into_iter().map(|it| self.order(it)).collect::<Result<_, _>>()?;
+        let (page, orders) = self.page_of_purchases(query, |purchase| {
+            let order = self.order(purchase);
+            let bytes = order.details.iter().map(Message::encoded_len).sum();
+            (order, bytes)
+        })?;
         Ok(Body::OrderPage(message!(OrderPage {
             orders,
             next: page.next,
@@ -26,10 +30,14 @@ impl CustomerDb {
         })))
     }
 
-    fn order(&self, purchase: Purchase) -> Result<Order, Refusal> {
-        let id = validate::purchase_id(&purchase.purchase_id)?;
-        let lines = self.orders.lines_of(id, purchase.lines.len()).map(|line| line.to_wire()).collect();
-        Ok(message!(Order { ship_to: self.address(purchase.buyer_id, id), purchase: Some(purchase), lines }))
+    fn order(&self, purchase: Purchase) -> Order {
+        let (lines, details) = (self.line_states(&purchase), self.line_details(&purchase));
+        message!(Order {
+            ship_to: self.address(purchase.buyer_id, PurchaseKey::of(&purchase)),
+            purchase: Some(purchase),
+            lines,
+            details: details.into_iter().flatten().collect(),
+        })
     }
 
     pub(crate) fn list_sold_lines(&self, query: &ListSoldLines) -> Result<Body, Refusal> {
@@ -38,7 +46,8 @@ impl CustomerDb {
         let (keys, page) = self.list_sales(&query.page.unwrap_or_default(), status)?;
         let sales = keys.iter().zip(page.sales).map(|(key, sale)| {
             let (ship_to, state) = (self.address(sale.buyer_id, key.purchase), self.orders.line(key.line()));
-            message!(SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()) })
+            let details = sale.line.as_ref().and_then(|line| self.details(key.line(), line));
+            message!(SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()), details })
         });
         Ok(Body::SoldLinePage(message!(SoldLinePage { sales: sales.collect(), next: page.next })))
     }

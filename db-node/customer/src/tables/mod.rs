@@ -2,6 +2,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod carts;
+pub(crate) mod feeds;
 pub(crate) mod order_rows;
 pub(crate) mod orders;
 pub(crate) mod purchase_row;

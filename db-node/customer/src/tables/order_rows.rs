@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use agora_proto::common::ItemId;
 use agora_proto::message;
-use agora_proto::v1::customer::{Address, LineState, LineStatus, RefundStep};
+use agora_proto::v1::customer::{Address, LineDetails, LineState, LineStatus, RefundStep};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,21 @@ impl LineRow {
             restock: self.restock,
             pending: self.pending_to_wire(),
         })
+    }
+}
+
+/// What a line's item had when it was reserved. An empty field was not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DetailsRow {
+    pub sku: String,
+    pub title: String,
+    pub image_url: String,
+}
+
+impl DetailsRow {
+    pub(crate) fn into_wire(self, item: Option<ItemId>) -> LineDetails {
+        let DetailsRow { sku, title, image_url } = self;
+        message!(LineDetails { item, sku, title, image_url })
     }
 }
 

@@ -5,7 +5,7 @@ use agora_machine::{
 };
 
 use crate::keys::{LineKey, PurchaseKey, SaleKey, UserKey};
-use crate::tables::order_rows::{AddressRow, LineRow, Status, Step};
+use crate::tables::order_rows::{AddressRow, DetailsRow, LineRow, Status, Step};
 use crate::tables::purchases::{Purchases, sales};
 use crate::tables::unfinished::{Pending, Unfinished};
 
@@ -14,11 +14,14 @@ const BY_STATUS: TableId = TableId(143);
 
 type Addresses = HistoryTable<PurchaseKey, AddressRow>;
 type Lines = HistoryTable<LineKey, LineRow>;
+type Details = HistoryTable<LineKey, DetailsRow>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Orders {
     pub(crate) addresses: Addresses,
     pub(crate) lines: Lines,
+    /// A line without a row was completed by an earlier release. One whose item had no details has an empty row.
+    pub(crate) details: Details,
     /// The lines that have a row, by status and seller. [`Purchases::paid`] has the others.
     by_status: HistoryTable<(u8, SaleKey), ()>,
     /// The lines with a pending step.
@@ -28,10 +31,14 @@ pub(crate) struct Orders {
 }
 
 impl Orders {
-    pub(crate) fn new([addresses, lines, refunds, erasures]: [TableId; 4], history: &History) -> Self {
+    pub(crate) fn new(
+        [addresses, lines, refunds, erasures, details]: [TableId; 5],
+        history: &History,
+    ) -> Self {
         Orders {
             addresses: HistoryTable::new(addresses, history),
             lines: HistoryTable::new(lines, history),
+            details: HistoryTable::new(details, history),
             by_status: HistoryTable::new(BY_STATUS, history),
             refunds: Unfinished::new(refunds),
             erasures: Table::new(erasures),
@@ -84,8 +91,17 @@ impl Orders {
         }
     }
 
-    pub(crate) fn history_rows(&mut self) -> [&mut HistoryRows; 3] {
-        [self.addresses.rows(), self.lines.rows(), self.by_status.rows()]
+    /// Drops the details that an aborted purchase of this many lines may have got.
+    pub(crate) fn erase_details(&mut self, purchase: PurchaseKey, count: usize) {
+        for key in (0..=u8::MAX).take(count).map(|line| LineKey { purchase, line }) {
+            if self.details.get(&key).is_some() {
+                self.details.remove(&key);
+            }
+        }
+    }
+
+    pub(crate) fn history_rows(&mut self) -> [&mut HistoryRows; 4] {
+        [self.addresses.rows(), self.lines.rows(), self.details.rows(), self.by_status.rows()]
     }
 
     pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
@@ -99,11 +115,15 @@ impl Orders {
     }
 
     pub(crate) fn history_records(&self) -> impl Iterator<Item = Record> + '_ {
-        self.addresses.records().chain(self.lines.records())
+        self.addresses.records().chain(self.lines.records()).chain(self.details.records())
     }
 
     pub(crate) fn load_address(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         Addresses::decode(record).map(|(id, address)| self.addresses.load(&id, Some(&address)))
+    }
+
+    pub(crate) fn load_details(&mut self, record: &Record) -> Result<(), CorruptRecord> {
+        Details::decode(record).map(|(line, details)| self.details.load(&line, Some(&details)))
     }
 
     /// Loads a line after its purchase, and moves it from one index to the other.

@@ -59,6 +59,17 @@ impl Sessions {
         }
     }
 
+    /// The id of the seller who is logged in with this token.
+    pub(crate) fn seller(&self, token: &TokenHash, now: Timestamp) -> Result<u64, Refusal> {
+        match self.active(token, now)?.user {
+            UserKey { role: Role::Seller, id } => Ok(id),
+            UserKey { role: Role::Buyer, .. } => Err(Refusal::new(
+                Code::WrongRole,
+                "this is a buyer's session: only sellers have order events",
+            )),
+        }
+    }
+
     pub(crate) fn insert(&mut self, token: TokenHash, session: SessionRow) {
         self.rows.insert(token, session);
         self.by_touch.insert((session.touched_ms, token));

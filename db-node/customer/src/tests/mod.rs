@@ -5,6 +5,7 @@ mod accounts;
 mod calls;
 mod carts;
 mod dedup;
+mod events;
 mod extension;
 mod model;
 mod orders;

@@ -18,9 +18,9 @@ use crate::SWEEP_MAX;
 use crate::limits::ms;
 
 /// Sessions. The seller of all items is number 9.
-const BUYER: u8 = 1;
-const SELLER: u8 = 9;
-const OTHER_SELLER: u8 = 8;
+pub(super) const BUYER: u8 = 1;
+pub(super) const SELLER: u8 = 9;
+pub(super) const OTHER_SELLER: u8 = 8;
 const OTHER_BUYER: u8 = 2;
 const STREET: &str = "12 Secret Lane";
 const STATUSES: [LineStatus; 4] =
@@ -43,7 +43,7 @@ fn begin_order(purchase: u8, ship_to: Address) -> OrderChange {
     OrderChange::BeginOrder(message!(BeginOrder { purchase: Some(begin), ship_to: Some(ship_to) }))
 }
 
-fn change(session: u8, purchase: u8, number: u64, to: LineStatus) -> OrderChange {
+pub(super) fn change(session: u8, purchase: u8, number: u64, to: LineStatus) -> OrderChange {
     let (token_hash, purchase_id, item) = (token(session), purchase_id(purchase), item(number));
     OrderChange::ChangeLine(message!(ChangeLine {
         token_hash,
@@ -59,12 +59,12 @@ fn advance(purchase: u8, number: u64, done: RefundStep) -> OrderChange {
     OrderChange::AdvanceRefund(message!(AdvanceRefund { purchase_id, item, done: done.into() }))
 }
 
-fn party(to: LineStatus) -> u8 {
+pub(super) fn party(to: LineStatus) -> u8 {
     if to == LineStatus::Cancelled { BUYER } else { SELLER }
 }
 
 impl Subject {
-    fn shop(version: u32) -> Self {
+    pub(super) fn shop(version: u32) -> Self {
         let mut subject = Subject::with_buyer().at_version(version);
         subject.run(account(Role::Buyer, "eve")).unwrap();
         subject.login(2, OTHER_BUYER).unwrap();
@@ -77,14 +77,18 @@ impl Subject {
         subject
     }
 
-    fn order_as(&mut self, idempotency: Option<Idempotency>, body: OrderChange) -> Result<Answer, Code> {
+    pub(super) fn order_as(
+        &mut self,
+        idempotency: Option<Idempotency>,
+        body: OrderChange,
+    ) -> Result<Answer, Code> {
         let command = message!(orders::Command { idempotency, body: Some(body) }).encode_to_vec();
         assert!(CustomerDb::check(&command).is_ok() && !CustomerDb::is_operator_command(&command));
         assert!(self.db.command_reads_history(&command));
         answer(&self.db.apply(Timestamp(self.now), &command))
     }
 
-    fn order(&mut self, body: OrderChange) -> Result<Answer, Code> {
+    pub(super) fn order(&mut self, body: OrderChange) -> Result<Answer, Code> {
         self.order_as(None, body)
     }
 
@@ -94,7 +98,7 @@ impl Subject {
     }
 
     /// Buys two units each of items 1 and 2, with an address.
-    fn buy(&mut self, purchase: u8) {
+    pub(super) fn buy(&mut self, purchase: u8) {
         self.add(BUYER, 1, 2).unwrap();
         self.add(BUYER, 2, 2).unwrap();
         self.order(begin_order(purchase, address())).unwrap();

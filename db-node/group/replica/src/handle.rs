@@ -15,6 +15,7 @@ use crate::diagnostics::Diagnostics;
 use crate::log_clock::{LogClock, ShopView};
 use crate::machine::FrozenState;
 use crate::membership::{Changed, Members, MembershipChange};
+use crate::news::{News, NewsFollower};
 use crate::retention::Retention;
 use crate::runtime;
 use crate::status::{GroupStatus, Protocol, Publisher};
@@ -148,6 +149,7 @@ pub struct GroupHandle {
     alarms: Alarms,
     retention: Retention,
     clock: LogClock,
+    news: News,
     snapshot: Option<TakeSnapshot>,
     resize: Option<Arc<dyn Resize>>,
 }
@@ -177,6 +179,7 @@ impl GroupHandle {
             alarms: Alarms::default(),
             retention: Retention::default(),
             clock: LogClock::default(),
+            news: News::default(),
             snapshot: None,
             resize: None,
         }
@@ -185,10 +188,11 @@ impl GroupHandle {
     pub(crate) fn with_state(
         self,
         clock: LogClock,
+        news: News,
         snapshot: TakeSnapshot,
         diagnostics: watch::Receiver<Diagnostics>,
     ) -> Self {
-        GroupHandle { clock, snapshot: Some(snapshot), diagnostics, ..self }
+        GroupHandle { clock, news, snapshot: Some(snapshot), diagnostics, ..self }
     }
 
     #[doc(hidden)]
@@ -270,6 +274,12 @@ impl GroupHandle {
     #[doc(hidden)]
     pub fn shop(&self) -> watch::Receiver<ShopView> {
         self.clock.shop.subscribe()
+    }
+
+    /// Follows what this node applies from now on.
+    #[doc(hidden)]
+    pub fn news(&self) -> NewsFollower {
+        self.news.follow()
     }
 
     /// The last applied position and the state at it, in constant time. Blocks while a batch is applied.

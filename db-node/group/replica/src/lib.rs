@@ -12,7 +12,7 @@
 //! | `status`, `diagnostics`, `membership`, `retention` | what a member publishes; member lists; how much log it keeps |
 //! | `snapshot`, `peer`, `wal` | snapshot transfer; links between members; group commit |
 //! | `machine`, `machine_version`, `log_clock` | any state machine behind one type; its version; log time |
-//! | `alarms`, `lists` | conditions that need an operator; limits on the lists in a message |
+//! | `alarms`, `news`, `lists` | conditions that need an operator; hints for callers that wait; limits on the lists in a message |
 //! | `runtime` | the seam for deterministic simulation |
 
 #[doc(hidden)]
@@ -33,6 +33,8 @@ pub mod machine;
 pub mod machine_version;
 #[doc(hidden)]
 pub mod membership;
+#[doc(hidden)]
+pub mod news;
 #[doc(hidden)]
 pub mod peer;
 #[doc(hidden)]

@@ -51,6 +51,7 @@ pub(crate) trait AnyMachine: FrozenState {
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
     fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>>;
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
+    fn news(&self) -> &[u64];
     fn take_changes(&mut self) -> Changes;
     fn system(&self) -> Option<Summary>;
     fn shop(&self) -> Option<&Arc<shop::State>>;
@@ -75,6 +76,9 @@ impl<M: StateMachine> AnyMachine for M {
     }
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
         StateMachine::maintenance(self, local_now)
+    }
+    fn news(&self) -> &[u64] {
+        StateMachine::news(self)
     }
     fn take_changes(&mut self) -> Changes {
         StateMachine::take_changes(self)

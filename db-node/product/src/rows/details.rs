@@ -31,6 +31,12 @@ impl Details {
         (self != Details::default()).then_some(self)
     }
 
+    /// What an order keeps of them.
+    pub fn for_order(&self) -> Details {
+        let (sku, title, image_url) = (self.sku.clone(), self.title.clone(), self.image_url.clone());
+        Details { sku, title, image_url, ..Details::default() }
+    }
+
     /// Whether it has each field that `other` sets, with the same value.
     pub fn covers(&self, other: &Details) -> bool {
         let mut texts = self.texts().into_iter().zip(other.texts());

@@ -23,7 +23,7 @@ use prices::PriceIndex;
 pub use prices::PriceKey;
 pub use ranked::Match;
 use text::TextIndex;
-pub use text::{Corpus, TextQuery};
+pub use text::{Corpus, TextFilter, TextQuery};
 
 #[derive(Clone, Debug, Default)]
 pub struct SearchIndex {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use agora_machine::Timestamp;
+use agora_machine::internal::EVENTS;
 use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, RESERVATION_HOLD};
 use agora_proto::v1::product::{ReserveLine, response::Body};
@@ -14,6 +15,7 @@ use agora_sabotage::Promise;
 
 use crate::bounds::{FORGET_ALONG, MARKS_MAX, RESERVATIONS_MAX};
 use crate::rows::books::Movement;
+use crate::rows::details::Details;
 use crate::rows::item::ItemKey;
 use crate::rows::rating::Rating;
 use crate::rows::reservation::{Line, PurchaseId, Reservation, Status};
@@ -42,6 +44,11 @@ impl ProductDb {
             self.move_units(line.item, Movement::Hold, line.quantity.into());
         }
         self.update_books(|books| books.held += 1);
+        if self.system.cluster().version >= EVENTS {
+            let details =
+                |line: &Line| self.details.get(line.item).map(Details::for_order).unwrap_or_default();
+            self.reservations.details.insert(&id, &lines.iter().map(details).collect());
+        }
         let expires_ms = now.0.saturating_add(RESERVATION_HOLD.as_millis() as u64);
         let held = Reservation {
             buyer,

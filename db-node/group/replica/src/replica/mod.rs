@@ -33,6 +33,7 @@ use self::store::Store;
 use crate::handle::{Command, Failure, GroupHandle, Query};
 use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
+use crate::news::News;
 use crate::runtime::Thread;
 use crate::status::Publisher;
 
@@ -81,6 +82,7 @@ struct Core {
     measuring: Mutex<()>,
     awaited: Mutex<Option<Awaited>>,
     clock: LogClock,
+    news: News,
 }
 
 /// A request for a snapshot at a future index.
@@ -147,6 +149,7 @@ impl Applying<'_> {
         let responses = catch_history_failure(|| state.machine.apply_all(batch))?;
         state.poisoned = false;
         core.clock.observe(&*state.machine);
+        core.news.publish(state.machine.news());
         state.position = Some(position);
         state.unsaved = true;
         state.unsaved_commands += batch.len();
@@ -229,6 +232,7 @@ impl Replica {
             measuring: Mutex::default(),
             awaited: Mutex::default(),
             clock,
+            news: News::default(),
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
         let compactor = Arc::new(Compactor::spawn(disk, core.clone()));
@@ -302,7 +306,8 @@ impl Replica {
         });
         let handle = GroupHandle::over(self.kind().check, command_queue, query_queue, status, checksum)
             .with_stores(Arc::new(self.clone()));
-        (handle.with_state(self.clock().clone(), snapshot, publisher.diagnostics()), commands, queries)
+        let (clock, news) = (self.clock().clone(), self.core.news.clone());
+        (handle.with_state(clock, news, snapshot, publisher.diagnostics()), commands, queries)
     }
 
     /// The position of the last applied batch, or of the installed state.
@@ -453,6 +458,7 @@ impl Replica {
         // The old state may be large, so free it after releasing the lock.
         let _old =
             std::mem::replace(&mut *self.core.state.write(), State::new(state.machine, Some(position)));
+        self.core.news.publish_all();
         Ok(())
     }
 

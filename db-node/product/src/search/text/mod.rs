@@ -24,6 +24,7 @@ use crate::rows::item::{Condition, Item, ItemKey};
 use index::Lists;
 pub use index::TextIndex;
 use page::Page;
+pub use plan::TextFilter;
 use plan::{Plan, Rank, Terms};
 
 /// A text search, validated.

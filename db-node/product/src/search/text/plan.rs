@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::index::Lists;
-use super::terms::{Field, are_digits_adjacent, each_bigram, each_elided, each_joined, each_term};
+use super::terms::{AND, Field, are_digits_adjacent, each_bigram, each_elided, each_joined, each_term};
 use super::words::{Word, each_word, forms};
 use crate::rows::details::Details;
 use crate::rows::item::Item;
@@ -47,10 +47,29 @@ impl<'a> Term<'a> {
 
     pub fn matches(&self, item: &Item, details: Option<&Details>) -> bool {
         let mut found = false;
-        each_term(item, details, |_, word| {
-            found |= word.starts_with(&*self.word) || self.forms.iter().any(|form| form == word)
-        });
+        each_term(item, details, |_, word| found |= is_match(&self.word, &self.forms, word));
         found
+    }
+}
+
+fn is_match(wanted: &str, forms: &[Word], word: &str) -> bool {
+    word.starts_with(wanted) || forms.iter().any(|form| form == word)
+}
+
+/// Tells without the index whether a search would find an item.
+pub struct TextFilter(Option<Vec<(Word, Vec<Word>)>>);
+
+impl TextFilter {
+    /// A text without words matches nothing, and a blank one everything.
+    pub fn new(text: &str) -> Self {
+        TextFilter(Some(words_of(text)).filter(|words| !words.is_empty() || text.trim().is_empty()))
+    }
+
+    pub fn matches(&self, item: &Item, details: Option<&Details>) -> bool {
+        let Some(words) = &self.0 else { return false };
+        let mut missing = Vec::from_iter(words);
+        each_term(item, details, |_, word| missing.retain(|(wanted, forms)| !is_match(wanted, forms, word)));
+        missing.is_empty()
     }
 }
 
@@ -63,14 +82,18 @@ pub struct Terms<'a> {
 
 impl<'a> Terms<'a> {
     pub fn of(text: &str, lists: &'a Lists) -> Self {
-        let mut words = Vec::new();
-        text.split_whitespace().for_each(|compound| words.extend(spellings(compound)));
-        add_concatenations(&mut words);
-        let words = words.into_iter().map(|(word, forms)| Term::new(word, forms, lists)).collect();
+        let words = words_of(text).into_iter().map(|(word, forms)| Term::new(word, forms, lists)).collect();
         let mut bigrams = Vec::new();
         each_bigram(text, |bigram| bigrams.push(Term::new(bigram.into(), vec![bigram.into()], lists)));
         Terms { words, bigrams }
     }
+}
+
+/// The words of a query, each with its forms.
+fn words_of(text: &str) -> Vec<(Word, Vec<Word>)> {
+    let mut words = Vec::from_iter(text.split_whitespace().flat_map(spellings));
+    add_concatenations(&mut words);
+    words
 }
 
 /// The words of a text without spaces, each with its forms. `123-456` is also `123456`, and `l'huile` is `huile`.
@@ -133,7 +156,7 @@ impl<'a> Plan<'a> {
             plan.require(any);
         }
         if rank == Rank::Exact {
-            plan.require(lists.lengths.get(&terms.words.len()));
+            plan.require(lists.lengths.get(&terms.words.iter().filter(|term| term.word != AND).count()));
         }
         plan
     }

@@ -6,6 +6,8 @@ use super::words::{APOSTROPHES, each_part, each_word};
 use crate::rows::details::Details;
 use crate::rows::item::Item;
 
+/// People say and type this for `&`. It does not count towards a title's length, so both spellings rank alike.
+pub const AND: &str = "and";
 const HYPHENS: [char; 7] = ['-', '‐', '‑', '‒', '–', '−', '－'];
 /// Other marks that join the parts of a model number or a name.
 const CONNECTORS: [char; 6] = ['_', '.', '/', '·', '・', '･'];
@@ -25,7 +27,7 @@ pub fn each_term(item: &Item, details: Option<&Details>, mut visit: impl FnMut(F
     let mut analyze = |field, text: &str| {
         let mut length = 0;
         each_word(text, |word| {
-            length += 1;
+            length += usize::from(word != AND);
             visit(field, word);
         });
         each_variant(text, |word| visit(field, word));
@@ -48,6 +50,9 @@ fn each_variant(text: &str, mut visit: impl FnMut(&str)) {
         for compound in text.split_whitespace() {
             each_joined(compound, &mut visit);
             each_elided(compound, &mut visit);
+        }
+        if text.contains(['&', '＆']) {
+            visit(AND);
         }
     }
     if text.bytes().any(|byte| byte.is_ascii_digit() || !byte.is_ascii()) {
