@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use agora_db_client::internal::ShopView;
 use agora_db_client::{CallError, Database, Options};
 use agora_net::{CertRole, Credentials, Dialer};
-use agora_process::Shop;
 use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_process::{Shop, connections_possible};
 use agora_proto::common::{Code, Role};
 use agora_proto::message;
 use agora_proto::v1::customer::{self, GetSession, TouchSession, command, query, response};
@@ -25,6 +25,7 @@ use crate::auth::token::{Token, bearer, credential, invalid_session};
 use crate::bank::Bank;
 use crate::connections::Peer;
 use crate::databases::{Databases, Failure, Keyed, expected};
+use crate::feed::listeners::Listeners;
 use crate::idempotency::Scope;
 use crate::limits::concurrency::ConcurrencyLimit;
 use crate::limits::rate::{Client, RateLimiter};
@@ -34,6 +35,8 @@ use crate::single_flight::SingleFlight;
 
 /// The deadline of requests that wait for more than the databases, such as purchases.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+const CONNECTIONS_MAX: usize = 8_192;
 
 /// Limits purchases to a share of the request permits, so that slow payments cannot starve other requests.
 const REQUESTS_PER_PURCHASE: usize = 2;
@@ -57,6 +60,10 @@ pub struct App {
     pub jwt_keys: KeyCache,
     /// Seller frontends need it too, because they also recover abandoned purchases.
     pub payments: Bank,
+    /// As far as the limit on open files allows.
+    pub connections_max: usize,
+    /// Requests that wait for order events.
+    pub listeners: Arc<Listeners>,
     /// Requests in flight.
     pub request_limit: Arc<ConcurrencyLimit>,
     /// Purchases in flight, including those whose client has disconnected.
@@ -101,8 +108,11 @@ impl App {
             product: Database::of_shop(nodes(&cluster.product), options(), dialer(CertRole::Product), &view),
         };
         let payments = PaymentClient::for_config(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
+        let connections_max = connections_possible(CONNECTIONS_MAX);
         Ok(Arc::new(App {
             role,
+            connections_max,
+            listeners: Listeners::new(connections_max),
             payments: Bank::new(&payments, &view),
             view,
             databases,
@@ -153,6 +163,12 @@ impl Context {
     pub fn renew_deadline(&self) -> Self {
         let deadline = (Instant::now() + self.database_timeout).min(self.arrival + CLIENT_TIMEOUT);
         Context { deadline, ..self.clone() }
+    }
+
+    /// For a further call on behalf of a request that has waited for long.
+    pub fn anew(&self) -> Self {
+        let arrival = Instant::now();
+        Context { arrival, deadline: arrival + self.database_timeout, ..self.clone() }
     }
 
     /// Halves the remaining time, for best-effort calls that must not exhaust it.
@@ -236,6 +252,13 @@ impl Context {
             self.sessions.insert(token, user, checked);
         }
         Ok(User::new(self.role, session.user_id))
+    }
+
+    /// Checks the signature and the expiry of a bearer token that is a JWT.
+    pub async fn verify_if_jwt(&self, credential: &str) -> Result<(), Problem> {
+        let is_valid = !credential.contains('.')
+            || self.jwt_keys.verifies(credential, &self.databases, self.deadline).await?;
+        if is_valid { Ok(()) } else { Err(invalid_session()) }
     }
 
     /// Authenticates after the body has arrived. Renews the deadline before and after.
@@ -347,12 +370,8 @@ impl FromRequestParts<Arc<App>> for Token {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let token = bearer(&parts.headers)?;
-        if credential(&parts.headers)?.contains('.') {
-            let Ok(context) = Context::from_request_parts(parts, app).await;
-            if !app.jwt_keys.verifies(credential(&parts.headers)?, &app.databases, context.deadline).await? {
-                return Err(invalid_session());
-            }
-        }
+        let Ok(context) = Context::from_request_parts(parts, app).await;
+        context.verify_if_jwt(credential(&parts.headers)?).await?;
         Ok(token)
     }
 }

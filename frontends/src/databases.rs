@@ -169,6 +169,17 @@ impl Databases {
         Ok(message!(product::DescribedItem { item: Some(item) }))
     }
 
+    /// Sends any of the commands on a reservation. A committed one comes with the details of its lines.
+    pub async fn change_reservation(
+        &self,
+        deadline: Instant,
+        body: product::command::Body,
+    ) -> Result<(product::Reservation, Vec<product::Details>), Failure> {
+        let mut response = self.product.execute(&body.into(), deadline).boxed().await?;
+        let details = std::mem::take(&mut response.reserved_details);
+        Ok((expected!(product::Reservation, product_body(response)?)?, details))
+    }
+
     pub async fn query_product(
         &self,
         deadline: Instant,

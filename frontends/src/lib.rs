@@ -16,6 +16,7 @@ mod compat;
 mod connections;
 mod crash;
 mod databases;
+mod feed;
 pub mod financial;
 mod handler;
 mod idempotency;

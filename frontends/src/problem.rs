@@ -95,6 +95,14 @@ impl Problem {
         Problem::of_http(StatusCode::CONFLICT, "status_conflict", detail)
     }
 
+    /// `cursor_expired`: a feed can't go on from the cursor without a gap.
+    pub fn cursor_expired(why: &str) -> Self {
+        let detail = format!(
+            "{why}; to resynchronize, get a cursor with cursor=now, then read /v1/sales, then follow from that cursor"
+        );
+        Problem::of_http(StatusCode::GONE, "cursor_expired", detail)
+    }
+
     /// `purchase_required`: the shop takes feedback only from an item's buyers.
     pub fn purchase_required() -> Self {
         Problem::of_http(

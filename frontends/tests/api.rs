@@ -135,6 +135,11 @@ impl Call {
         self.try_send().await.unwrap_or_else(|error| panic!("{what}: {error:?}"))
     }
 
+    /// Returns as soon as the head of the response has arrived.
+    pub async fn open(self) -> reqwest::Response {
+        self.request.send().await.unwrap_or_else(|error| panic!("{}: {error:?}", self.what))
+    }
+
     /// None if there was no answer: the frontend died.
     pub async fn attempt(self) -> Option<Answer> {
         self.try_send().await.ok()

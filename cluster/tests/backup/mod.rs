@@ -1,5 +1,6 @@
 //! `backup`, `restore`, `audit`, `export` and `recover`, with real processes.
 
+mod events;
 mod format;
 mod hot;
 mod recover;

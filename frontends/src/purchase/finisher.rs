@@ -28,7 +28,7 @@ use crate::crash;
 use crate::databases::{Failure, expected};
 use crate::purchase::gc;
 use crate::purchase::refund::RefundSteps;
-use crate::purchase::steps::{Charge, Steps, is_settled, uuid};
+use crate::purchase::steps::{Charge, Ended, Steps, is_settled, uuid};
 
 /// Jittered by 25%, so that frontends do not poll in step.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -149,7 +149,7 @@ impl Finisher {
             "the purchase was interrupted before it was paid; nothing was bought, and nothing stays charged";
         let reason = Refusal::new(Code::Unavailable, detail);
         match steps.compensate(reason, Charge::Possible, Instant::now() + FINISH_TIMEOUT).await {
-            Ok(ended) => {
+            Ok(Ended { purchase: ended, .. }) => {
                 super::counters::count(Some(&ended));
                 tracing::info!(purchase = steps.id_text(), state = ?ended.state(), "finished a purchase");
                 if !is_settled(&ended) {

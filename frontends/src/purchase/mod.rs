@@ -21,6 +21,7 @@
 //! A transient failure aborts the purchase with `unavailable`. That response is not final: a retry with the
 //! same key starts a new attempt under a new purchase id.
 
+mod completion;
 pub mod counters;
 pub mod finisher;
 mod gc;
@@ -30,7 +31,7 @@ mod steps;
 
 use agora_proto::common::Code;
 use agora_proto::message;
-use agora_proto::v1::customer::{self, BeginOrder, BeginPurchase, PurchaseState};
+use agora_proto::v1::customer::{self, BeginOrder, BeginPurchase, GetPurchase, PurchaseState};
 use bytes::Bytes;
 use prost::Message;
 use uuid::Builder;
@@ -40,8 +41,8 @@ use crate::crash;
 use crate::databases::{Failure, Keyed, expected};
 use crate::problem::Problem;
 pub use run::Order;
-pub use steps::id_text;
 use steps::uuid;
+pub use steps::{Ended, id_text};
 
 /// Attempts per idempotency key. Only transient failures lead to another attempt.
 const ATTEMPTS_MAX: u8 = 16;
@@ -59,20 +60,32 @@ pub async fn foreign_store(context: &Context) -> Option<Problem> {
 ///
 /// # Errors
 /// The reason for the abort, or `outcome_unknown`, which a retry with the same key resolves.
-pub async fn make(context: Context, order: Order) -> Result<customer::Purchase, Problem> {
+pub async fn make(context: Context, order: Order) -> Result<Ended, Problem> {
     for attempt in 0..ATTEMPTS_MAX {
         let purchase = begin(&context, &order, attempt).await?;
         crash::point("begun", uuid(&purchase.purchase_id)).await;
         match purchase.state() {
-            PurchaseState::Completed => return Ok(purchase),
+            PurchaseState::Completed => return replay(&context, purchase).await,
             PurchaseState::Aborted if is_retryable(&purchase) => {}
-            PurchaseState::Aborted => return outcome(purchase),
+            PurchaseState::Aborted => return outcome(purchase.into()),
             PurchaseState::Started | PurchaseState::Unspecified => {
                 return outcome(run::run(&context, &order, purchase).await?);
             }
         }
     }
     Err(Problem::purchase_failed())
+}
+
+/// The first response again, for a purchase that is already completed.
+async fn replay(context: &Context, purchase: customer::Purchase) -> Result<Ended, Problem> {
+    let query =
+        customer::query::Body::GetPurchaseDetails(GetPurchase { purchase_id: purchase.purchase_id.clone() });
+    match context.databases.patient().query_customer(context.deadline, query).await {
+        Ok(found) => Ok(Ended { purchase, details: expected!(customer::PurchaseDetails, found)?.lines }),
+        Err(Failure::UnknownCall(_)) => Ok(purchase.into()),
+        // Any other error would tell the buyer that nothing was bought.
+        Err(_) => Err(Problem::outcome_unknown()),
+    }
 }
 
 async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer::Purchase, Problem> {
@@ -140,9 +153,9 @@ fn is_retryable(aborted: &customer::Purchase) -> bool {
 }
 
 /// The response for a completed or aborted purchase.
-fn outcome(ended: customer::Purchase) -> Result<customer::Purchase, Problem> {
-    match ended.reason {
-        None if ended.state() == PurchaseState::Completed => Ok(ended),
+fn outcome(ended: Ended) -> Result<Ended, Problem> {
+    match ended.purchase.reason {
+        None if ended.purchase.state() == PurchaseState::Completed => Ok(ended),
         reason => Err(reason.map_or_else(Problem::internal, Problem::from)),
     }
 }

@@ -6,7 +6,7 @@ use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::shop::Store;
 use agora_proto::v1::customer::{self, Address};
-use agora_proto::v1::product::{Reservation, ReservationState};
+use agora_proto::v1::product::ReservationState;
 use futures::FutureExt;
 
 use crate::app::{Caller, Context};
@@ -14,7 +14,7 @@ use crate::databases::Failure;
 use crate::idempotency::IdempotencyKey;
 use crate::payment::Card;
 use crate::problem::Problem;
-use crate::purchase::steps::{Authorized, Charge, Steps, is_settled};
+use crate::purchase::steps::{Authorized, Charge, Ended, Reserved, Steps, is_settled};
 
 /// Time before the request's deadline that is kept free for compensation.
 const COMPENSATION_MARGIN: Duration = Duration::from_secs(4);
@@ -38,7 +38,7 @@ pub struct Order {
 /// The result of the forward steps.
 enum Decision {
     /// The reservation is committed.
-    Complete(Reservation),
+    Complete(Reserved),
     Compensate(Refusal, Charge),
 }
 
@@ -46,11 +46,7 @@ enum Decision {
 ///
 /// # Errors
 /// `outcome_unknown`: a retry or a finisher must take over.
-pub async fn run(
-    context: &Context,
-    order: &Order,
-    purchase: customer::Purchase,
-) -> Result<customer::Purchase, Problem> {
+pub async fn run(context: &Context, order: &Order, purchase: customer::Purchase) -> Result<Ended, Problem> {
     let steps = Steps::new(context.app(), &purchase.purchase_id);
     let decision = forward(context, order, &steps, &purchase).await;
     let deadline = Instant::now() + FINISH_TIMEOUT;
@@ -58,7 +54,7 @@ pub async fn run(
         Decision::Complete(sold) => steps.complete(sold, deadline).await,
         Decision::Compensate(reason, charge) => steps.compensate(reason, charge, deadline).await,
     };
-    super::counters::count(ended.as_ref().ok());
+    super::counters::count(ended.as_ref().ok().map(|ended| &ended.purchase));
     // The customer database was recovered without this purchase, so no finisher will ever void it.
     if matches!(&ended, Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseNotFound)
         && steps.void(deadline).boxed().await.is_ok()
@@ -71,7 +67,7 @@ pub async fn run(
         tracing::error!(purchase = steps.id_text(), %failure, "a purchase was left unfinished");
         Problem::outcome_unknown()
     })?;
-    if !is_settled(&ended) {
+    if !is_settled(&ended.purchase) {
         // Void in the background. If that fails, a finisher retries it.
         let settle = agora_telemetry::in_current_trace(async move { steps.settle(deadline).await });
         context.purchases.spawn(settle.boxed());
@@ -85,8 +81,8 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
     let unless_lost = |charge| {
         if context.view.at_least(Store::Product).generation == 0 { charge } else { Charge::Possible }
     };
-    let reservation = match steps.reserve(purchase, cutoff).await {
-        Ok(reservation) => reservation,
+    let (reservation, details) = match steps.reserve(purchase, cutoff).await {
+        Ok(reserved) => reserved,
         // An earlier run or a finisher released the reservation, but did not record the abort.
         Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseConflict => {
             return Decision::Compensate(reservation_expired(), Charge::Possible);
@@ -102,7 +98,7 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
         Err(failure) => return Decision::Compensate(database_unavailable(&failure), Charge::Possible),
     };
     match reservation.state() {
-        ReservationState::Committed => return Decision::Complete(reservation),
+        ReservationState::Committed => return Decision::Complete((reservation, details)),
         ReservationState::Released => return Decision::Compensate(reservation_expired(), Charge::Possible),
         ReservationState::Held | ReservationState::Unspecified => {}
     }

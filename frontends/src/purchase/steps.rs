@@ -3,13 +3,10 @@
 use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
-use agora_proto::common::Refusal;
-use agora_proto::v1::customer::{
-    self, AbortPurchase, CompletePurchase, PurchaseLine, PurchaseState, SettlePurchase,
-};
+use agora_proto::common::{Code, Refusal};
+use agora_proto::v1::customer::{self, AbortPurchase, LineDetails, PurchaseState, SettlePurchase};
 use agora_proto::v1::product::{
-    self, CommitReservation, ReleaseReservation, Reservation, ReservationState, Reserve, ReserveLine,
-    ReservedLine,
+    self, CommitReservation, Details, ReleaseReservation, Reservation, ReservationState, Reserve, ReserveLine,
 };
 use bytes::Bytes;
 use uuid::Uuid;
@@ -19,6 +16,23 @@ use crate::bank::Bank;
 use crate::crash;
 use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
+use crate::purchase::completion::Completion;
+
+/// A reservation and, once it is committed, the details of its lines.
+pub type Reserved = (Reservation, Vec<Details>);
+
+/// A completed or aborted purchase.
+pub struct Ended {
+    pub purchase: customer::Purchase,
+    /// What its lines were bought with, as far as that is on record.
+    pub details: Vec<LineDetails>,
+}
+
+impl From<customer::Purchase> for Ended {
+    fn from(purchase: customer::Purchase) -> Self {
+        Ended { purchase, details: Vec::new() }
+    }
+}
 
 /// Whether the card may have been charged, which decides if compensation owes a void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +86,7 @@ impl Steps {
         &self,
         purchase: &customer::Purchase,
         deadline: Instant,
-    ) -> Result<Reservation, Failure> {
+    ) -> Result<Reserved, Failure> {
         let lines =
             purchase.lines.iter().map(|line| ReserveLine { item: line.item, quantity: line.quantity });
         let command = product::command::Body::Reserve(Reserve {
@@ -108,7 +122,7 @@ impl Steps {
     }
 
     /// Commits the reservation, which sells the stock.
-    pub async fn commit(&self, authorization_id: String, deadline: Instant) -> Result<Reservation, Failure> {
+    pub async fn commit(&self, authorization_id: String, deadline: Instant) -> Result<Reserved, Failure> {
         let command = product::command::Body::CommitReservation(CommitReservation {
             purchase_id: self.id.clone(),
             authorization_id,
@@ -117,18 +131,21 @@ impl Steps {
     }
 
     /// Records a committed purchase in the buyer's history.
-    pub async fn complete(
-        &self,
-        sold: Reservation,
-        deadline: Instant,
-    ) -> Result<customer::Purchase, Failure> {
-        let command = customer::command::Body::CompletePurchase(CompletePurchase {
-            purchase_id: self.id.clone(),
-            lines: sold.lines.into_iter().map(purchase_line).collect(),
-            total_cents: sold.total_cents,
-            authorization_id: sold.authorization_id,
-        });
-        self.customer(command, deadline, "completed").await
+    pub async fn complete(&self, (sold, details): Reserved, deadline: Instant) -> Result<Ended, Failure> {
+        let completion = Completion::new(sold, details);
+        for order in completion.orders() {
+            let crash_point = if order.has_more { "described" } else { "completed" };
+            match self.customer(customer::command::Body::CompleteOrder(order), deadline, crash_point).await {
+                Ok(purchase) if purchase.state() == PurchaseState::Started => {}
+                Ok(purchase) => return Ok(Ended { purchase, details: completion.details }),
+                // The customer database is not at cluster version 10 yet.
+                Err(Failure::UnknownCall(_)) => break,
+                Err(Failure::Refused(refusal)) if refusal.code() == Code::Unavailable => break,
+                Err(failure) => return Err(failure),
+            }
+        }
+        let command = customer::command::Body::CompletePurchase(completion.purchase);
+        self.customer(command, deadline, "completed").await.map(Ended::from)
     }
 
     /// Releases the reservation, then aborts the purchase. Completes it instead if the reservation was
@@ -138,12 +155,12 @@ impl Steps {
         reason: Refusal,
         charge: Charge,
         deadline: Instant,
-    ) -> Result<customer::Purchase, Failure> {
+    ) -> Result<Ended, Failure> {
         let command =
             product::command::Body::ReleaseReservation(ReleaseReservation { purchase_id: self.id.clone() });
-        let reservation = self.product(command, deadline, "released").await?;
+        let (reservation, details) = self.product(command, deadline, "released").await?;
         if reservation.state() == ReservationState::Committed {
-            return self.complete(reservation, deadline).await;
+            return self.complete((reservation, details), deadline).await;
         }
         let void_owed = match charge {
             Charge::Impossible => false,
@@ -156,7 +173,7 @@ impl Steps {
             reason: Some(reason),
             void_owed,
         });
-        self.customer(command, deadline, "aborted").await
+        self.customer(command, deadline, "aborted").await.map(Ended::from)
     }
 
     /// Voids the payment of an aborted purchase, and records the void. A failure is logged, and left to a finisher.
@@ -195,14 +212,14 @@ impl Steps {
         command: product::command::Body,
         deadline: Instant,
         crash_point: &'static str,
-    ) -> Result<Reservation, Failure> {
-        let answer = self.databases.change_product(deadline, None, command).await;
+    ) -> Result<Reserved, Failure> {
+        let answer = self.databases.change_reservation(deadline, command).await;
         if matches!(answer, Err(Failure::Refused(_))) {
             crash::point("refused", uuid(&self.id)).await;
         }
         let reservation = answer?;
         crash::point(crash_point, uuid(&self.id)).await;
-        expected!(product::Reservation, reservation)
+        Ok(reservation)
     }
 
     async fn customer(
@@ -221,16 +238,6 @@ impl Steps {
 pub fn is_settled(purchase: &customer::Purchase) -> bool {
     purchase.state() == PurchaseState::Completed
         || purchase.state() == PurchaseState::Aborted && !purchase.void_owed
-}
-
-fn purchase_line(line: ReservedLine) -> PurchaseLine {
-    PurchaseLine {
-        item: line.item,
-        quantity: line.quantity,
-        price_cents: line.price_cents,
-        name: line.name,
-        seller_id: line.seller_id,
-    }
 }
 
 /// A purchase's id as clients and the financial service see it.

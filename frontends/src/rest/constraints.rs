@@ -74,7 +74,7 @@ fn constrain_field(name: &str, schema: &mut Value) {
         "price" => ("pattern", PRICE.into()),
         "min_price" | "max_price" | "expected_total" => ("pattern", AMOUNT.into()),
         "item_id" => ("pattern", ITEM_ID.into()),
-        "cursor" => ("pattern", "^[0-9a-f]{48}$".into()),
+        "cursor" if schema["pattern"].is_null() => ("pattern", "^[0-9a-f]{48}$".into()),
         "Idempotency-Key" => ("pattern", r"^[^\x00-\x20\x7f][^\x00-\x08\x0a-\x1f\x7f]*$".into()),
         "id" | "expected_version" => ("maximum", EXACT_MAX.into()),
         "quantity" if schema["maximum"].is_null() => ("maximum", i32::MAX.into()),

@@ -29,6 +29,8 @@ pub enum Listing {
     CheapestFirst = 6,
     /// A search from the highest price.
     DearestFirst = 7,
+    /// A seller's order events.
+    Events = 8,
 }
 
 /// A sort key, which each listing interprets.

@@ -1,4 +1,4 @@
-//! A seller's operations on items.
+//! A seller's changes of items.
 //!
 //! The product database knows no sessions, so mutations authenticate here. They do so after the body has
 //! arrived, because a slow body may arrive after a logout.
@@ -7,25 +7,23 @@ mod details;
 pub mod lookup;
 mod requests;
 
-use agora_proto::common::ItemId;
 use agora_proto::limits::UNITS_MAX;
-use agora_proto::v1::product::{ListItemsOfSeller, RemoveItem, UpdateUnits, command, query};
+use agora_proto::v1::product::{RemoveItem, UpdateUnits, command};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::app::{Caller, Context};
+use crate::app::Context;
 use crate::auth::token::Token;
 use crate::databases::expected;
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{NoFields, arrived};
-use crate::rest::cursor::{self, Listing};
 use crate::rest::fields::{self, Fields};
 use crate::rest::path::PathId;
-use crate::rest::query::{NoQuery, Page, RawQuery};
-use crate::rest::types::{Item, ItemPage, ItemUnits};
+use crate::rest::query::NoQuery;
+use crate::rest::types::{Item, ItemUnits};
 use details::ItemFields;
 use requests::ItemEdit;
 pub use requests::NewItem;
@@ -65,30 +63,6 @@ pub async fn register(
     let registered = expected!(product::ItemRegistered, registered)?;
     let status = if registered.merged { StatusCode::OK } else { StatusCode::CREATED };
     Ok((status, Json(ItemUnits::new(registered.id, registered.quantity))))
-}
-
-/// List your items, including sold-out ones, in the order of their ids.
-///
-/// A page with long descriptions may be short: follow `next_cursor`.
-#[utoipa::path(get, path = "/v1/items", operation_id = "list_items", tag = "items", security(("session" = [])), params(
-    ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
-    ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
-), responses((status = 200, description = "One page of results", body = ItemPage)))]
-pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<Json<ItemPage>, Problem> {
-    let Page { limit, cursor } = query.parse()?;
-    let after = cursor.map(|text| item_of(&text)).transpose()?;
-    let query =
-        query::Body::ListDescribedItems(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
-    let page = lookup::page(&context.databases, context.deadline, &query).await?;
-    let next =
-        page.next_item.map(|id| cursor::encode(Listing::OwnItems, b"", (id.category.into(), id.number)));
-    Ok(Json(ItemPage { items: page.items.into_iter().map(Item::from).collect(), next_cursor: next }))
-}
-
-fn item_of(text: &str) -> Result<ItemId, Problem> {
-    let (category, number) = cursor::decode(Listing::OwnItems, b"", text)?;
-    let category = u32::try_from(category).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
-    Ok(ItemId { category, number })
 }
 
 /// Change the price, name, keywords, condition or details of one of your items.

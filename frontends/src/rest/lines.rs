@@ -66,6 +66,12 @@ pub fn refund_pending(state: &LineState) -> Option<bool> {
     (state.pending() != RefundStep::None).then_some(true)
 }
 
+/// Whether the line's money is back.
+pub fn is_repaid(state: &LineState) -> bool {
+    matches!(LineStatus::of(state), LineStatus::Cancelled | LineStatus::Refunded)
+        && state.pending() == RefundStep::None
+}
+
 /// The status that the call gave the line.
 #[derive(Serialize, ToSchema)]
 pub struct LineChanged {

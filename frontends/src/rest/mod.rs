@@ -25,6 +25,7 @@ mod claim;
 mod constraints;
 mod credentials;
 mod cursor;
+mod events;
 mod feedback;
 pub mod fields;
 mod import;
@@ -32,6 +33,7 @@ mod items;
 mod lines;
 mod openapi;
 mod own_account;
+mod own_items;
 mod path;
 mod purchases;
 mod query;
@@ -63,7 +65,8 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
             post "/v1/sellers" => accounts::create_seller,
             post "/v1/sessions" => sessions::open_seller_session,
             post "/v1/items" => items::register,
-            get "/v1/items" => items::list,
+            get "/v1/items" => own_items::list,
+            get "/v1/items/{item_id}" => own_items::show,
             patch "/v1/items/{item_id}" => items::edit,
             delete "/v1/items/{item_id}" => items::remove,
             post "/v1/items/{item_id}/units" => items::update_units,
@@ -71,6 +74,7 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
             get "/v1/sales" => sales::list_sales,
             post "/v1/sales/{purchase_id}/{item_id}/ship" => lines::ship,
             post "/v1/sales/{purchase_id}/{item_id}/refund" => lines::refund,
+            get "/v1/events" => events::list_events,
             get "/v1/rating" => ratings::own,
         },
         Role::Buyer => operations! {

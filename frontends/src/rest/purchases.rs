@@ -2,7 +2,7 @@
 
 use agora_proto::Cents;
 use agora_proto::message;
-use agora_proto::v1::customer::{self, LineState, ListPurchases, OrderPage, PurchaseCursor};
+use agora_proto::v1::customer::{self, LineDetails, LineState, ListPurchases, OrderPage, PurchaseCursor};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::card::Month;
 use crate::databases::{Failure, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
-use crate::purchase::{self, Order};
+use crate::purchase::{self, Ended, Order};
 use crate::rest::address::{self, ShipTo};
 use crate::rest::body::arrived;
 use crate::rest::card::{self, CheckedCard, PaymentCard};
@@ -66,6 +66,9 @@ pub struct Purchase {
     /// The amount paid, before any refunds.
     #[schema(example = "24.68")]
     total: String,
+    /// The amount that was paid back. It lacks the lines that are `refund_pending`.
+    #[schema(example = "0.00")]
+    refunded: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ship_to: Option<ShipTo>,
@@ -79,6 +82,15 @@ pub struct PurchaseLine {
     item_id: String,
     /// The item's name at the time of purchase.
     name: String,
+    /// Its title at that time, if it had one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    title: String,
+    /// Its SKU, likewise.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    sku: String,
+    /// Its picture, likewise.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    image_url: String,
     /// The seller.
     seller_id: u64,
     /// The unit price paid.
@@ -107,9 +119,14 @@ pub struct PurchasePage {
     items_purchased: u64,
 }
 
-impl From<customer::PurchaseLine> for PurchaseLine {
-    fn from(line: customer::PurchaseLine) -> Self {
+impl PurchaseLine {
+    fn new(line: customer::PurchaseLine, details: &[LineDetails]) -> Self {
+        let details = details.iter().find(|details| details.item == line.item);
+        let LineDetails { title, sku, image_url, .. } = details.cloned().unwrap_or_default();
         PurchaseLine {
+            title,
+            sku,
+            image_url,
             item_id: line.item.unwrap_or_default().to_string(),
             name: line.name,
             seller_id: line.seller_id,
@@ -122,11 +139,11 @@ impl From<customer::PurchaseLine> for PurchaseLine {
     }
 }
 
-impl From<customer::Purchase> for PurchaseMade {
-    fn from(purchase: customer::Purchase) -> Self {
+impl From<Ended> for PurchaseMade {
+    fn from(Ended { purchase, details }: Ended) -> Self {
         PurchaseMade {
             purchase_id: purchase::id_text(&purchase.purchase_id),
-            lines: purchase.lines.into_iter().map(PurchaseLine::from).collect(),
+            lines: purchase.lines.into_iter().map(|line| PurchaseLine::new(line, &details)).collect(),
             total: Cents(purchase.total_cents).to_string(),
         }
     }
@@ -136,12 +153,16 @@ impl From<customer::Order> for Purchase {
     fn from(order: customer::Order) -> Self {
         let purchase = order.purchase.unwrap_or_default();
         let at = rfc3339(purchase.at_ms);
-        let PurchaseMade { purchase_id, mut lines, total } = purchase.into();
+        let repaid = purchase.lines.iter().zip(&order.lines).filter(|(_, state)| lines::is_repaid(state));
+        let amounts = repaid.map(|(line, _)| line.price_cents.saturating_mul(line.quantity.into()));
+        let refunded = Cents(amounts.fold(0, u64::saturating_add)).to_string();
+        let PurchaseMade { purchase_id, mut lines, total } =
+            Ended { purchase, details: order.details }.into();
         for (line, state) in lines.iter_mut().zip(&order.lines) {
             line.status = LineStatus::of(state);
             (line.tracking, line.refund_pending) = (lines::tracking(state), lines::refund_pending(state));
         }
-        Purchase { purchase_id, at, lines, total, ship_to: order.ship_to.map(ShipTo::from) }
+        Purchase { purchase_id, at, lines, total, refunded, ship_to: order.ship_to.map(ShipTo::from) }
     }
 }
 

@@ -6,7 +6,7 @@ use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use agora_proto::message;
-use agora_proto::v1::customer::{self, SaleCursor};
+use agora_proto::v1::customer::{self, LineDetails, SaleCursor};
 use agora_proto::v1::product::Details;
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -36,7 +36,8 @@ pub struct Sale {
     buyer_id: u64,
     /// The buyer's display name.
     buyer_name: String,
-    /// The item's SKU now. Absent if it has none, was removed, or the product database is unavailable.
+    /// The SKU that the item was bought with, if it had one. A sale that has none on record, because an earlier release
+    /// made it, shows the item's current one.
     #[serde(skip_serializing_if = "String::is_empty")]
     sku: String,
     /// Its title, likewise.
@@ -66,12 +67,12 @@ pub struct SalePage {
 
 impl Sale {
     fn new(
-        customer::SoldLine { sale, ship_to, state, .. }: customer::SoldLine,
-        details: &HashMap<ItemId, Details>,
+        customer::SoldLine { sale, ship_to, state, details, .. }: customer::SoldLine,
+        current: &HashMap<ItemId, LineDetails>,
     ) -> Self {
         let (sale, state) = (sale.unwrap_or_default(), state.unwrap_or_default());
         let line = sale.line.unwrap_or_default();
-        let details = line.item.and_then(|id| details.get(&id)).cloned().unwrap_or_default();
+        let details = details.or_else(|| current.get(&line.item?).cloned()).unwrap_or_default();
         Sale {
             sku: details.sku,
             title: details.title,
@@ -130,23 +131,28 @@ pub async fn list_sales(
         read_page(&context, customer::ListSales { seller_id: caller.user.id, limit, after }, status).await?;
     let next_cursor =
         page.next.map(|next| cursor::encode(Listing::Sales, &filter, (next.time, next.tiebreak)));
-    let details = details_of(&context, &page.sales).await;
+    let current = current_details(&context, &page.sales).await;
     Ok(Json(SalePage {
-        sales: page.sales.into_iter().map(|it| Sale::new(it, &details)).collect(),
+        sales: page.sales.into_iter().map(|it| Sale::new(it, &current)).collect(),
         next_cursor,
     }))
 }
 
-/// Best effort, so that listing sales needs only the customer database.
-async fn details_of(context: &Context, sales: &[customer::SoldLine]) -> HashMap<ItemId, Details> {
-    let ids: BTreeSet<_> = sales.iter().filter_map(|it| it.sale.as_ref()?.line.as_ref()?.item).collect();
+/// For the sales that have no details on record. Best effort, so that listing sales needs only the customer database.
+async fn current_details(context: &Context, sales: &[customer::SoldLine]) -> HashMap<ItemId, LineDetails> {
+    let unrecorded = sales.iter().filter(|it| it.details.is_none());
+    let ids: BTreeSet<_> = unrecorded.filter_map(|it| it.sale.as_ref()?.line.as_ref()?.item).collect();
     if ids.is_empty() {
         return HashMap::new();
     }
     let found =
         lookup::by_ids(&context.databases, context.halve_deadline().deadline, ids.into_iter().collect())
             .await;
-    found.into_iter().flatten().filter_map(|it| Some((it.item?.id?, it.details?))).collect()
+    let details = found.into_iter().flatten().filter_map(|it| {
+        let Details { sku, title, image_url, .. } = it.details?;
+        Some((it.item?.id?, message!(LineDetails { sku, title, image_url })))
+    });
+    details.collect()
 }
 
 async fn read_page(

@@ -25,7 +25,7 @@ use crate::rest::query::{NoQuery, RawQuery, number, single, string};
 use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
 
 /// The database bounds each scan of a text search. An empty page is continued up to this many times.
-const SCANS_MAX: usize = 32;
+pub const SCANS_MAX: usize = 32;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use agora_db_client::Database;
 use agora_db_client::internal::{Customer, last_backup};
 use agora_process::internal::{ClusterConfig, bind_server};
-use agora_process::{Role as ProcessRole, connections_possible, run_program, shutdown_signal};
+use agora_process::{Role as ProcessRole, run_program, shutdown_signal};
 use agora_proto::common::Role;
 use anyhow::Context;
 use clap::Parser;
@@ -24,7 +24,6 @@ use crate::server::cors::CrossOrigin;
 use crate::server::routes;
 use crate::{purchase, tcp, web, withdrawals};
 
-const CONNECTIONS_MAX: usize = 8_192;
 /// The idle timeout exceeds that of common clients, so that they close first. The request timeout exceeds
 /// every handler's deadline.
 const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
@@ -74,14 +73,14 @@ async fn serve(
         return Ok(());
     };
     let server = server?;
-    let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
+    let app = App::new(role, cluster, server.credentials.as_ref())?;
+    let connections = Connections::new(server.listener, app.connections_max, TIMEOUTS)
         .secured(server.acceptor)
         .behind(&cluster.http.trusted_proxies);
     let framed = match &endpoint.tcp {
         Some(address) => Some(connections.also_on(address.listen().await?)),
         None => None,
     };
-    let app = App::new(role, cluster, server.credentials.as_ref())?;
     // All requests share these connections, so start them on this runtime and not on the first request's.
     app.databases.customer.start();
     app.databases.product.start();
@@ -102,6 +101,7 @@ async fn serve(
     tokio::spawn(app.payments.clone().follow_members().boxed());
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()).boxed());
+        tokio::spawn(app.listeners.clone().run(app.databases.customer.clone(), stop.clone()).boxed());
     }
     tracing::info!(name = arguments.name, address = %endpoint.address, "serving");
     let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());

@@ -33,6 +33,8 @@ const SELLER: &[Call] = &[
     ("UpdateUnitsForSale", "POST", "/items/{item_id}/units"),
     ("RemoveItem", "DELETE", "/items/{item_id}"),
     ("DisplayItemsForSale", "GET", "/items"),
+    ("GetItem", "GET", "/items/{item_id}"),
+    ("GetEvents", "GET", "/events"),
     ("GetSales", "GET", "/sales"),
     ("ShipLine", "POST", "/sales/{purchase_id}/{item_id}/ship"),
     ("RefundLine", "POST", "/sales/{purchase_id}/{item_id}/refund"),

@@ -2,7 +2,9 @@
 
 mod accounts;
 mod bad_input;
+mod bought;
 mod buying;
+mod events;
 mod fairness;
 mod items;
 mod keys;

@@ -171,6 +171,8 @@ async fn seller_responses_conform() {
     described.call("POST", &format!("{sale}/refund"), json!({}), 200).await;
     described.call("POST", &format!("{sale}/ship"), json!({}), 409).await;
     described.call("GET", "/sales", Value::Null, 200).await;
+    described.call("GET", "/events", Value::Null, 200).await;
+    described.call("GET", &path, Value::Null, 200).await;
     described.call("PATCH", &path, json!({"price": "9.90"}), 200).await;
     described.call("POST", &format!("{path}/units"), json!({"delta": 3}), 200).await;
     described.call("POST", &format!("{path}/units"), json!({"delta": -1000}), 409).await;

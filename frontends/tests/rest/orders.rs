@@ -56,6 +56,7 @@ impl Order {
             assert!(began.elapsed().as_secs() < 60, "the refund is still pending");
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
+        assert_eq!(self.purchase().await["refunded"], "25.00");
         assert_eq!(bank.refund(&self.id, &unique("probe"), Cents(1)).await, Ok(false));
     }
 }
@@ -68,16 +69,8 @@ fn bank(cluster: &Cluster) -> PaymentClient {
 #[tokio::test]
 async fn an_order_is_shipped_and_then_refunded() {
     let order = Order::place(&shared()).await;
-    order
-        .seller
-        .api
-        .call("PATCH", &format!("/items/{}", order.item))
-        .json(json!({"sku": "A1"}))
-        .send()
-        .await
-        .ok(200);
     let to_ship = order.sales("?status=paid").await;
-    assert_eq!(to_ship[0]["sku"], "A1");
+    assert_eq!(order.purchase().await["refunded"], "0.00");
     assert_eq!((&to_ship[0]["ship_to"], &order.purchase().await["ship_to"]), (&address(), &address()));
 
     let ship = order.seller.api.call("POST", &order.path("ship")).key("k").json(json!({"tracking": "DHL 1"}));

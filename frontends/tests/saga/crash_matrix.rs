@@ -85,6 +85,8 @@ const LISTED: u32 = 5;
 /// How many of them a purchase buys.
 const WANTED: u32 = 2;
 
+const SKU: &str = "L-1";
+
 struct Market {
     cluster: Arc<Cluster>,
     points: Points,
@@ -165,7 +167,7 @@ impl Market {
     /// Puts a new item into the cart of a session.
     async fn fill_cart(&self, base: &str, session: usize) -> String {
         let mut offer = lamp(category());
-        offer["quantity"] = json!(LISTED);
+        (offer["quantity"], offer["sku"]) = (json!(LISTED), json!(SKU));
         let item = self.seller.sell(offer).await;
         let wanted = json!({"item_id": item, "quantity": WANTED});
         self.sessions[session].api.at(base).post("/cart/items", wanted).await.ok(200);
@@ -286,7 +288,8 @@ impl Market {
     /// Asserts that the purchase holds no stock, and that its item is either bought or still in the cart.
     async fn assert_finished(&self, purchase: &Paused, history: &History) {
         let Paused { scenario, step, item, session, .. } = purchase;
-        let bought = history.of_item(item).is_some();
+        let bought =
+            history.of_item(item).inspect(|it| assert_eq!(it["lines"][0]["sku"], SKU, "{step}")).is_some();
         let user = &self.sessions[*session];
         let shown = user.api.get(&format!("/items/{item}")).await;
         // A sold-out item may be hidden.

@@ -46,6 +46,10 @@ pub enum Format {
     RawCsv,
     /// One JSON object a line, with all text unchanged.
     Jsonl,
+    /// As [`Format::Csv`], and item ids get an apostrophe too.
+    #[doc(hidden)]
+    #[value(skip)]
+    CsvWithEscapedIds,
 }
 
 /// Writes one table of an archive to `out`. Blocks.
@@ -161,12 +165,16 @@ fn purchases(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::
         "status",
         "tracking",
         "restocked",
+        "sku",
+        "title",
+        "image_url",
     ];
     let completed = customer.scan_purchases().filter(|purchase| purchase.state() == PurchaseState::Completed);
     let rows = completed.flat_map(|purchase| {
         let at = UNIX_EPOCH + Duration::from_millis(purchase.at_ms.min(DATE_MAX_MS));
-        let states = customer.line_states(&purchase);
-        purchase.lines.into_iter().zip(states).map(move |(line, state)| {
+        let additions = customer.line_states(&purchase).into_iter().zip(customer.line_details(&purchase));
+        purchase.lines.into_iter().zip(additions).map(move |(line, (state, details))| {
+            let details = details.unwrap_or_default();
             [
                 purchase_id(&purchase.purchase_id).into(),
                 humantime::format_rfc3339_millis(at).to_string().into(),
@@ -180,10 +188,16 @@ fn purchases(customer: &CustomerDb, format: Format, out: &mut dyn Write) -> io::
                 state.status().as_str_name().trim_start_matches("LINE_STATUS_").to_lowercase().into(),
                 state.tracking.into(),
                 (if state.restock { line.quantity } else { 0 }).into(),
+                details.sku.into(),
+                details.title.into(),
+                details.image_url.into(),
             ]
         })
     });
-    write(up_to_unused(&columns, "status", format, || customer.has_changed_lines()), rows, format, out)
+    let used = up_to_unused(&columns, "sku", format, || customer.has_line_details());
+    let used =
+        up_to_unused(used, "status", format, || used.len() == columns.len() || customer.has_changed_lines());
+    write(used, rows, format, out)
 }
 
 /// Programs load CSV by position, so it gains the columns from `first` on only once the shop uses them.
@@ -213,7 +227,7 @@ fn write<const N: usize>(
             serde_json::Serializer::new(&mut *out).collect_map(columns.iter().zip(row))?;
             writeln!(out)
         }),
-        Format::Csv | Format::RawCsv => {
+        Format::Csv | Format::CsvWithEscapedIds | Format::RawCsv => {
             writeln!(out, "{}", columns.join(","))?;
             rows.try_for_each(|row| {
                 let cells = columns.iter().zip(row).map(|(column, value)| cell(column, value, format));
@@ -233,7 +247,9 @@ fn cell(column: &str, value: Value, format: Format) -> String {
         other => other.to_string(),
     };
     let text = match format {
-        Format::Csv => agora_proto::spreadsheet::escape(&text),
+        // A spreadsheet would turn `3-17` into a date.
+        Format::CsvWithEscapedIds if column == "item_id" => format!("'{text}"),
+        Format::Csv | Format::CsvWithEscapedIds => agora_proto::spreadsheet::escape(&text),
         Format::RawCsv | Format::Jsonl => text,
     };
     format!("\"{}\"", text.replace('"', "\"\""))
