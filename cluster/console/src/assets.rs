@@ -21,6 +21,7 @@ const MANUAL: &[(&str, &str)] = pages![
     "configuration",
     "console",
     "deployment",
+    "events",
     "glossary",
     "guarantees",
     "identity",
