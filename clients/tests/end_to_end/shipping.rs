@@ -55,9 +55,15 @@ pub async fn ships_once(endpoints: &Endpoints, cursor_file: &Path) {
             _ => {}
         }
     }
-    // Starts from the oldest event again. The file is missing if no run got as far as saving it.
-    drop(fs::remove_file(cursor_file));
+    // This run goes on from where the killed ones got, so a line that one of them skipped stays unshipped.
+    shop.order().await;
+    let shipper = start(endpoints, cursor_file);
+    shop.until_handled(cursor_file).await;
+    kill(shipper).await;
+    assert_eq!(shop.shipments().await.0, shop.expected);
 
+    // The next one starts from the oldest event again.
+    fs::remove_file(cursor_file).unwrap();
     let shipper = start(endpoints, cursor_file);
     shop.until_handled(cursor_file).await;
     shop.seller.logout_everywhere().await.unwrap();

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use agora_proto::message;
 use agora_proto::news::news_client::NewsClient;
 use agora_proto::news::{FollowRequest, HEARTBEAT, Notice};
 use tokio::time::{Instant, sleep, timeout};
@@ -17,7 +18,8 @@ const SILENCE: Duration = HEARTBEAT.saturating_mul(3);
 /// The pause between two streams.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Each new stream starts with a notice about all, so none is missed in between.
+/// Each new stream starts with a notice about all, so none is missed in between. While no node gives a stream, such a
+/// notice is made up now and then: callers that wait would otherwise take an outage for a quiet database.
 pub(crate) async fn follow(
     nodes: &Nodes,
     connector: &Connector,
@@ -25,12 +27,21 @@ pub(crate) async fn follow(
 ) -> Infallible {
     // Spreads the frontends over the nodes.
     let (mut turn, mut failed) = (usize::from(rand::random::<u16>()), None);
+    let mut notified = Instant::now();
     loop {
         let all = nodes.all();
         let chosen = choose(all.iter().map(|node| &**node), Instant::now(), turn, None, failed, &[]);
         if let Some(node) = chosen.and_then(|index| all.get(index)) {
-            let Err(why) = follow_node(node, connector, &mut notify).await;
+            let mut pass_on = |notice| {
+                notified = Instant::now();
+                notify(notice);
+            };
+            let Err(why) = follow_node(node, connector, &mut pass_on).await;
             tracing::debug!(node = node.name, why, "no more news");
+        }
+        if notified.elapsed() >= SILENCE {
+            notified = Instant::now();
+            notify(message!(Notice { is_about_all: true }));
         }
         (turn, failed) = (turn.wrapping_add(1), chosen);
         sleep(PAUSE).await;

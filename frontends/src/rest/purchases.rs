@@ -69,6 +69,8 @@ pub struct Purchase {
     /// The amount that was paid back. It lacks the lines that are `refund_pending`.
     #[schema(example = "0.00")]
     refunded: String,
+    /// False if an earlier release made the purchase, so that its lines lack their titles, SKUs and pictures.
+    details_recorded: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ship_to: Option<ShipTo>,
@@ -153,6 +155,7 @@ impl From<customer::Order> for Purchase {
     fn from(order: customer::Order) -> Self {
         let purchase = order.purchase.unwrap_or_default();
         let at = rfc3339(purchase.at_ms);
+        let details_recorded = !order.details.is_empty();
         let repaid = purchase.lines.iter().zip(&order.lines).filter(|(_, state)| lines::is_repaid(state));
         let amounts = repaid.map(|(line, _)| line.price_cents.saturating_mul(line.quantity.into()));
         let refunded = Cents(amounts.fold(0, u64::saturating_add)).to_string();
@@ -162,7 +165,15 @@ impl From<customer::Order> for Purchase {
             line.status = LineStatus::of(state);
             (line.tracking, line.refund_pending) = (lines::tracking(state), lines::refund_pending(state));
         }
-        Purchase { purchase_id, at, lines, total, refunded, ship_to: order.ship_to.map(ShipTo::from) }
+        Purchase {
+            purchase_id,
+            at,
+            lines,
+            total,
+            refunded,
+            details_recorded,
+            ship_to: order.ship_to.map(ShipTo::from),
+        }
     }
 }
 

@@ -196,7 +196,7 @@ async fn listeners_take_no_admission_slot_and_do_not_delay_a_shutdown() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_stream_goes_on_whichever_node_dies_or_freezes() {
+async fn a_stream_goes_on_whichever_node_dies_or_freezes_and_ends_when_the_majority_does() {
     let cluster = Arc::new(Cluster::start(Shape { nodes: 3, frontends: 1, ..Shape::SMALL }));
     let shop = Shop::open(&cluster).await;
     let mut stream = Stream::open(&shop.seller.api, "", "").await;
@@ -208,4 +208,6 @@ async fn a_stream_goes_on_whichever_node_dies_or_freezes() {
         cluster.run(node);
         cluster.wait_for_node(node).await;
     }
+    ["customer-1", "customer-2"].into_iter().for_each(|node| cluster.kill(node));
+    assert_eq!([stream.message().await, stream.message().await], [Some(": unavailable".into()), None]);
 }

@@ -70,7 +70,8 @@ fn bank(cluster: &Cluster) -> PaymentClient {
 async fn an_order_is_shipped_and_then_refunded() {
     let order = Order::place(&shared()).await;
     let to_ship = order.sales("?status=paid").await;
-    assert_eq!(order.purchase().await["refunded"], "0.00");
+    let purchase = order.purchase().await;
+    assert_eq!((&purchase["refunded"], &purchase["details_recorded"]), (&json!("0.00"), &json!(true)));
     assert_eq!((&to_ship[0]["ship_to"], &order.purchase().await["ship_to"]), (&address(), &address()));
 
     let ship = order.seller.api.call("POST", &order.path("ship")).key("k").json(json!({"tracking": "DHL 1"}));
