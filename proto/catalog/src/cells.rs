@@ -135,11 +135,6 @@ pub fn image_url(cell: &str) -> Option<String> {
         .then_some(url)
 }
 
-/// The `YYYY-MM-DD` at the start of a cell.
-pub fn date(cell: &str) -> Option<&str> {
-    cell.get(..10).filter(|date| humantime::parse_rfc3339(&format!("{date}T00:00:00Z")).is_ok())
-}
-
 fn json_list(cell: &str) -> Option<Vec<String>> {
     (cell.starts_with('[') && cell.len() <= JSON_BYTES_MAX).then(|| serde_json::from_str(cell).ok())?
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use agora_proto::limits::TAGS;
 use agora_proto::{key_hash, keyword};
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +51,19 @@ impl ItemDetails {
         }
     }
 
+    /// Appends the tags that are not there yet, and returns whether there was room for all of them.
+    pub(crate) fn add_tags(&mut self, tags: &[String]) -> bool {
+        for tag in tags {
+            if !self.tags.iter().any(|other| keyword::are_same(other, tag)) {
+                if self.tags.len() >= TAGS {
+                    return false;
+                }
+                self.tags.push(tag.clone());
+            }
+        }
+        true
+    }
+
     /// The category's name belongs to the category, so this and the next three leave it out.
     pub(crate) fn are_unset(&self) -> bool {
         self.texts().all(str::is_empty)
@@ -59,11 +73,9 @@ impl ItemDetails {
         key_hash(&Vec::from_iter(self.texts().map(str::as_bytes)))
     }
 
-    /// Whether each detail that `other` has is the same here. The marketplace may then merge the two.
+    /// Whether each detail that `other` has, apart from tags, is the same here.
     pub(crate) fn covers(&self, other: &ItemDetails) -> bool {
-        let mut texts = self.texts().zip(other.texts()).take(4);
-        texts.all(|(own, other)| other.is_empty() || own == other)
-            && (other.tags.is_empty() || self.tags == other.tags)
+        self.texts().zip(other.texts()).take(4).all(|(own, other)| other.is_empty() || own == other)
     }
 
     /// Roughly the memory that they take.

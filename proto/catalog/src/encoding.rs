@@ -16,7 +16,11 @@ pub fn decode<'a>(
     label: Option<&str>,
 ) -> Result<(Cow<'a, str>, Option<&'static Encoding>), String> {
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
-        return Err("this is a workbook or an archive; save the sheet as CSV".into());
+        return Err(
+            "this is a workbook, such as .xlsx, or an archive, and only CSV is read; in your spreadsheet \
+                    program, choose File > Save As or Download, and then CSV in UTF-8"
+                .into(),
+        );
     }
     let encoding = match (label.map(named).transpose()?, Encoding::for_bom(bytes)) {
         (_, Some((encoding, _))) | (Some(encoding), None) => encoding,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::typed;
+use crate::currency;
 
 /// A longer cell is not a header that we know.
 const HEADER_BYTES_MAX: usize = 255;
@@ -22,7 +22,7 @@ pub enum Field {
     Tags,
     ImageUrl,
     CategoryName,
-    /// A variant's size, colour or the like. The only field that can have several columns.
+    /// A variant's size, colour or the like.
     Option,
     /// A short description, which precedes the long one.
     Summary,
@@ -32,9 +32,17 @@ pub enum Field {
     /// What a product's variants refer to it by.
     Handle,
     Parent,
-    /// WooCommerce's product type.
+    /// WooCommerce's or Magento's product type.
     Kind,
-    Published,
+    /// Magento has a further row for each store view in which a product differs.
+    StoreView,
+    /// The variants of Magento's configurable product.
+    Variations,
+    /// A vendor or a brand, which becomes a tag.
+    Brand,
+    /// Stands in for an empty category.
+    SpareCategory,
+    Currency,
     Status,
     /// Empty if Shopify does not count the stock.
     Tracker,
@@ -47,7 +55,7 @@ pub enum Field {
 pub const FIELD_COUNT: usize = Field::SaleEnds as usize + 1;
 
 /// The fields that users can name. The classic six come first.
-const NAMED: [(Field, &str); 14] = [
+const NAMED: [(Field, &str); 20] = [
     (Field::Name, "name"),
     (Field::Category, "category"),
     (Field::Keywords, "keywords"),
@@ -62,6 +70,12 @@ const NAMED: [(Field, &str); 14] = [
     (Field::ImageUrl, "image_url"),
     (Field::CategoryName, "category_name"),
     (Field::Option, "option"),
+    (Field::Brand, "brand"),
+    (Field::Status, "status"),
+    (Field::Currency, "currency"),
+    (Field::SalePrice, "sale_price"),
+    (Field::SaleStarts, "sale_starts"),
+    (Field::SaleEnds, "sale_ends"),
 ];
 
 /// Headers as [`normalized`], best first.
@@ -85,6 +99,8 @@ const DETAILS: &Synonyms = &[
     (Field::Tags, "tags"),
     (Field::ImageUrl, "imageurl"),
     (Field::CategoryName, "categoryname"),
+    (Field::Status, "status"),
+    (Field::Currency, "currency"),
 ];
 
 const COMMON: &Synonyms = &[
@@ -93,7 +109,20 @@ const COMMON: &Synonyms = &[
     (Field::Category, "categories producttype type productcategory collection department"),
     (Field::Condition, "itemcondition googleshoppingcondition"),
     (Field::Price, "variantprice regularprice sellingprice retailprice listprice priceeach saleprice"),
-    (Field::SalePrice, "saleprice"),
+    (Field::SalePrice, "saleprice specialprice"),
+    (
+        Field::SaleStarts,
+        "salestarts salestart salestartdate datesalepricestarts specialpricefromdate specialfromdate",
+    ),
+    (Field::SaleEnds, "saleends saleend saleenddate datesalepriceends specialpricetodate specialtodate"),
+    (Field::Currency, "currencycode pricecurrency"),
+    (
+        Field::Status,
+        "productstatus published publishedononlinestore productonline active isactive enabled visible \
+         availability stockstatus",
+    ),
+    (Field::Brand, "vendor brand brands brandname"),
+    (Field::SpareCategory, "productcategory"),
     (
         Field::Quantity,
         "variantinventoryqty inventoryquantity stock stockonhand stockquantity stockqty stocklevel inventory \
@@ -108,21 +137,17 @@ const COMMON: &Synonyms = &[
     (Field::VariantImage, "variantimage variantimageurl variantassets"),
 ];
 
-const SHOPIFY: &Synonyms = &[
-    (Field::Handle, "handle urlhandle"),
-    (Field::Published, "published publishedononlinestore"),
-    (Field::Status, "status"),
-    (Field::Tracker, "variantinventorytracker inventorytracker"),
-];
+const SHOPIFY: &Synonyms =
+    &[(Field::Handle, "handle urlhandle"), (Field::Tracker, "variantinventorytracker inventorytracker")];
 
-const WOOCOMMERCE: &Synonyms = &[
-    (Field::Handle, "id"),
-    (Field::Parent, "parent"),
-    (Field::Kind, "type"),
-    (Field::Published, "published"),
-    (Field::InStock, "instock"),
-    (Field::SaleStarts, "datesalepricestarts"),
-    (Field::SaleEnds, "datesalepriceends"),
+const WOOCOMMERCE: &Synonyms =
+    &[(Field::Handle, "id"), (Field::Parent, "parent"), (Field::Kind, "type"), (Field::InStock, "instock")];
+
+const MAGENTO: &Synonyms = &[
+    (Field::Kind, "producttype"),
+    (Field::StoreView, "storeviewcode"),
+    (Field::Variations, "configurablevariations"),
+    (Field::InStock, "isinstock"),
 ];
 
 /// Which fields a reader takes.
@@ -139,6 +164,7 @@ pub enum Layout {
     Classic,
     Shopify,
     WooCommerce,
+    Magento,
     Other,
 }
 
@@ -149,6 +175,7 @@ impl Layout {
             Layout::Classic => &[DETAILS],
             Layout::Shopify => &[SHOPIFY, DETAILS, COMMON],
             Layout::WooCommerce => &[WOOCOMMERCE, DETAILS, COMMON],
+            Layout::Magento => &[MAGENTO, DETAILS, COMMON],
             Layout::Other => &[DETAILS, COMMON],
         };
         let rows = tables.iter().copied().flatten();
@@ -164,14 +191,14 @@ impl Layout {
             Layout::Classic => false,
             Layout::Shopify => is_numbered("option"),
             Layout::WooCommerce => is_numbered("attribute"),
-            Layout::Other => {
+            Layout::Magento | Layout::Other => {
                 is_numbered("option") || ["color", "colour", "size", "variant"].contains(&header)
             }
         }
     }
 
     pub fn is_shop_export(self) -> bool {
-        matches!(self, Layout::Shopify | Layout::WooCommerce)
+        matches!(self, Layout::Shopify | Layout::WooCommerce | Layout::Magento)
     }
 }
 
@@ -184,6 +211,10 @@ impl Field {
                 NAMED.map(|(_, name)| name).join(", ")
             )
         })
+    }
+
+    pub fn has_many_columns(self) -> bool {
+        matches!(self, Field::Option | Field::Status | Field::Brand)
     }
 
     pub fn classic(header: &str) -> Option<Self> {
@@ -201,9 +232,15 @@ impl fmt::Display for Field {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fields(u32);
 
+const _: () = assert!(FIELD_COUNT <= u32::BITS as usize);
+
 impl Fields {
     pub fn insert(&mut self, field: Field) {
         self.0 |= 1 << field as u32;
+    }
+
+    pub fn remove(&mut self, field: Field) {
+        self.0 &= !(1 << field as u32);
     }
 
     pub fn contains(self, field: Field) -> bool {
@@ -211,12 +248,13 @@ impl Fields {
     }
 }
 
-/// A header's letters and digits in lower case, without a currency code at the end.
+/// A header's letters and digits in lower case, without a price's currency at the end.
 pub fn normalized(header: &str) -> String {
     if header.is_empty() || header.len() > HEADER_BYTES_MAX {
         return String::new();
     }
     let letters = header.chars().filter(|c| c.is_alphanumeric()).collect::<String>().to_lowercase();
-    let code = typed::currency(header).unwrap_or_default().to_lowercase();
-    letters.strip_suffix(&code).unwrap_or(&letters).to_owned()
+    // Elsewhere, such a word may be a unit, as in `Size (ft)`.
+    let sign = letters.contains("price").then(|| currency::sign(header)).flatten().unwrap_or_default();
+    letters.strip_suffix(&sign.to_lowercase()).unwrap_or(&letters).to_owned()
 }

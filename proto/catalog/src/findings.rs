@@ -62,7 +62,7 @@ impl Findings {
         cell: &str,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        parse(cell).map_err(|why| self.report(row, field, format!("\"{cell:.QUOTED_CHARS$}\": {why}"))).ok()
+        parse(cell).map_err(|why| self.report(row, field, quoting(cell, &why))).ok()
     }
 
     pub fn report_untracked(&mut self, row: usize) {
@@ -88,6 +88,11 @@ impl Findings {
             format!("{text}: row{plural} {}.", listed(rows.iter().map(usize::to_string).collect(), *count))
         })
     }
+}
+
+/// A problem's detail, which starts with the cell at fault.
+pub fn quoting(cell: &str, why: &str) -> String {
+    format!("\"{cell:.QUOTED_CHARS$}\": {why}")
 }
 
 /// Joins the first of `count` entries.

@@ -4,15 +4,12 @@ use std::cmp::Reverse;
 
 use crate::field::{CLASSIC, FIELD_COUNT, Field, Layout, Scope, normalized};
 use crate::findings::{Findings, ROWS_NAMED, listed};
+use crate::mapping::{Map, find_title};
 use crate::sheet::{Dialect, Row, Sheet};
 use crate::{ImportOptions, typed};
 
 const ROWS_SEARCHED: usize = 50;
-const MAPPINGS_MAX: usize = 32;
 const OPTIONAL: [Field; 2] = [Field::Keywords, Field::Condition];
-
-/// The user's choice of a field's column. An empty header means none.
-type Mapping<'a> = (Field, &'a str);
 
 pub struct Header {
     pub dialect: Dialect,
@@ -27,53 +24,50 @@ pub struct Header {
 
 impl Header {
     /// The first row that names the most fields.
-    pub fn find(sheet: &Sheet, options: &ImportOptions) -> Result<Self, String> {
-        let map = mappings(options)?;
+    pub fn find(sheet: &Sheet, map: &Map, options: &ImportOptions) -> Result<Self, String> {
         let candidates = b",;\t|".iter().flat_map(|&delimiter| {
             let dialect = Dialect { delimiter, is_padded: false };
             sheet.rows(dialect).take(ROWS_SEARCHED).map_while(Result::ok).map(move |row| (dialect, row))
         });
-        let headers = candidates.map(|(dialect, row)| Header::new(dialect, row, None, &map, options));
+        let headers = candidates.map(|(dialect, row)| Header::new(dialect, row, None, map, options));
         let known = |header: &Header| header.positions.iter().flatten().count();
         let best = headers.filter(|header| known(header) > 0).min_by_key(|header| Reverse(known(header)));
         let header = best.ok_or_else(|| not_found(sheet))?;
-        match map.iter().find(|(_, title)| !title.is_empty() && find_title(&header.row, title).is_none()) {
-            Some((_, title)) => {
-                Err(format!("no column is called \"{title:.64}\"; found {}", titles(&header.row)))
-            }
+        match map.titles().find(|title| find_title(&header.row, title).is_none()) {
+            Some(title) => Err(format!("no column is called \"{title:.64}\"; found {}", titles(&header.row))),
             None => Ok(header),
         }
     }
 
     /// Reads the same row as the header of another layout.
-    pub fn with_layout(self, layout: Layout, options: &ImportOptions) -> Result<Self, String> {
-        let header = Header::new(self.dialect, self.row, Some(layout), &mappings(options)?, options);
-        Ok(Header { dialect: self.dialect, ..header })
+    pub fn with_layout(self, layout: Layout, map: &Map, options: &ImportOptions) -> Self {
+        let header = Header::new(self.dialect, self.row, Some(layout), map, options);
+        Header { dialect: self.dialect, ..header }
     }
 
-    fn new(
-        dialect: Dialect,
-        row: Row,
-        layout: Option<Layout>,
-        map: &[Mapping],
-        options: &ImportOptions,
-    ) -> Self {
+    fn new(dialect: Dialect, row: Row, layout: Option<Layout>, map: &Map, options: &ImportOptions) -> Self {
         let width = row.cells().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
-        let names = Vec::from_iter(row.cells().take(width).map(normalized));
-        let mut columns = Vec::from_iter(names.iter().map(|name| Field::classic(name)));
-        let is_mapped = |field| map.iter().any(|(mapped, _)| *mapped == field);
-        columns.iter_mut().for_each(|column| *column = column.filter(|field| !is_mapped(*field)));
-        for (field, title) in map {
+        let mut names = Vec::from_iter(row.cells().take(width).map(normalized));
+        let (dismissed, is_shopify) = (map.dismissed(&row), is_shopify(&names));
+        let classic = |at: usize| {
+            // `Price / US` is the price in one of Shopify's markets.
+            let is_read = !(dismissed[at] || (is_shopify && row.cell(at).contains(" / ")));
+            Field::classic(&names[at]).filter(|field| is_read && !map.chooses(*field))
+        };
+        let mut columns = Vec::from_iter((0..width).map(classic));
+        for (field, title) in &map.fields {
             if let Some(column) = find_title(&row, title).and_then(|at| columns.get_mut(at)) {
                 *column = Some(*field);
             }
         }
         let layout = layout.unwrap_or_else(|| layout_of(&names, &columns, options));
+        // A dismissed column still tells the layout, but no field.
+        (0..width).filter(|at| dismissed[*at]).for_each(|at| names[at].clear());
         for (field, synonym) in layout.synonyms().filter(|_| options.scope == Scope::AllFields) {
             if let Some(at) = names.iter().position(|name| name == synonym)
                 && columns[at].is_none()
-                && !is_mapped(field)
-                && !columns.contains(&Some(field))
+                && !map.drops(field)
+                && (field.has_many_columns() || !(map.chooses(field) || columns.contains(&Some(field))))
             {
                 columns[at] = Some(field);
             }
@@ -81,7 +75,9 @@ impl Header {
         let has_title = columns.contains(&Some(Field::Title));
         for (column, name) in columns.iter_mut().zip(&names) {
             match column {
-                None if layout.is_option(name) && !is_mapped(Field::Option) => *column = Some(Field::Option),
+                None if layout.is_option(name) && !map.chooses(Field::Option) => {
+                    *column = Some(Field::Option)
+                }
                 Some(Field::Name) if layout != Layout::Classic && !has_title => *column = Some(Field::Title),
                 _ => {}
             }
@@ -96,11 +92,11 @@ impl Header {
     }
 
     /// Reports missing and duplicate columns.
-    pub fn check(&self, ignored: &[String], options: &ImportOptions, findings: &mut Findings) {
+    pub fn check(&self, ignored: &[String], map: &Map, options: &ImportOptions, findings: &mut Findings) {
         for (field, _) in CLASSIC {
             let alias = if field == Field::Name && !self.has(field) { Field::Title } else { field };
             let detail = match self.columns.iter().filter(|it| **it == Some(alias)).count() {
-                0 => self.lacks(field, ignored, options),
+                0 => self.lacks(field, ignored, map, options),
                 1 => None,
                 _ => Some("the header has this column more than once".into()),
             };
@@ -112,7 +108,7 @@ impl Header {
     }
 
     /// Why the file needs a column for this field, if it does.
-    fn lacks(&self, field: Field, ignored: &[String], options: &ImportOptions) -> Option<String> {
+    fn lacks(&self, field: Field, ignored: &[String], map: &Map, options: &ImportOptions) -> Option<String> {
         let is_classic = options.scope == Scope::ClassicFields;
         if OPTIONAL.contains(&field) {
             // An unknown column may be this one, misspelled.
@@ -129,7 +125,8 @@ impl Header {
             Field::Quantity => {
                 !options.update && options.default_quantity.is_none() && !self.has(Field::InStock)
             }
-            _ => !options.update,
+            // An update would otherwise pass over the sale price.
+            _ => !options.update || (self.has(Field::SalePrice) && !map.drops(Field::Price)),
         };
         let or_default = if field == Field::Quantity { " or --default-quantity" } else { "" };
         is_needed.then(|| {
@@ -154,8 +151,14 @@ impl Header {
     }
 
     pub fn options<'a>(&self, row: &'a Row) -> impl Iterator<Item = &'a str> {
-        let cells = row.cells().zip(&self.columns).filter(|(_, field)| **field == Some(Field::Option));
-        cells.flat_map(|(cell, _)| cell.split('|')).map(str::trim).filter(|option| !option.is_empty())
+        let options = self.filled_cells(row, Field::Option).flat_map(|(_, cell)| cell.split('|'));
+        options.map(str::trim).filter(|option| !option.is_empty())
+    }
+
+    /// The filled cells of a field that may have several columns, with their positions.
+    pub fn filled_cells<'a>(&self, row: &'a Row, field: Field) -> impl Iterator<Item = (usize, &'a str)> {
+        let columns = (0..row.width().min(self.width())).filter(move |at| self.columns[*at] == Some(field));
+        columns.map(|at| (at, row.cell(at))).filter(|(_, cell)| !cell.is_empty())
     }
 
     pub fn width(&self) -> usize {
@@ -219,17 +222,21 @@ impl Header {
 
 fn layout_of(names: &[String], columns: &[Option<Field>], options: &ImportOptions) -> Layout {
     let has = |fields: &[Field]| fields.iter().all(|field| columns.contains(&Some(*field)));
-    let has_any = |headers: &[&str]| names.iter().any(|name| headers.contains(&name.as_str()));
+    let has_any = |headers: &[&str]| has_any(names, headers);
     let are_all_known = || columns.iter().zip(names).all(|(field, name)| field.is_some() || name.is_empty());
     let is_classic = has(&[Field::Name, Field::Category, Field::Price])
         && (has(&OPTIONAL) || (has(&[Field::Quantity]) && are_all_known()));
     if is_classic || options.scope == Scope::ClassicFields {
         Layout::Classic
-    } else if has_any(&["handle", "urlhandle"]) && has_any(&["variantprice", "variantsku", "option1value"]) {
+    } else if is_shopify(names) {
         Layout::Shopify
     } else if has_any(&["type"]) && has_any(&["regularprice"]) && has_any(&["parent", "published", "instock"])
     {
         Layout::WooCommerce
+    } else if has_any(&["productonline", "attributesetcode", "storeviewcode", "configurablevariations"])
+        || (has_any(&["producttype"]) && has_any(&["specialprice"]) && has_any(&["sku"]))
+    {
+        Layout::Magento
     } else if options.update && has_any(&["itemid"]) {
         // Our export, with some columns deleted.
         Layout::Classic
@@ -238,31 +245,13 @@ fn layout_of(names: &[String], columns: &[Option<Field>], options: &ImportOption
     }
 }
 
-fn mappings(options: &ImportOptions) -> Result<Vec<Mapping<'_>>, String> {
-    if options.map.len() > MAPPINGS_MAX {
-        return Err(format!("the limit is {MAPPINGS_MAX} mapped columns"));
-    }
-    let mut map: Vec<Mapping> = Vec::new();
-    for text in &options.map {
-        let (field, title) =
-            text.split_once('=').ok_or_else(|| format!("\"{text:.64}\" is not FIELD=HEADER"))?;
-        let (field, title) = (Field::named(field)?, title.trim());
-        let clashes = |other: &Mapping| {
-            (other.0 == field && field != Field::Option) || (!title.is_empty() && other.1 == title)
-        };
-        if map.iter().any(clashes) {
-            return Err(format!("\"{text:.64}\": this field or column is mapped twice"));
-        }
-        map.push((field, title));
-    }
-    Ok(map)
+fn is_shopify(names: &[String]) -> bool {
+    has_any(names, &["handle", "urlhandle"])
+        && has_any(names, &["variantprice", "variantsku", "option1value"])
 }
 
-/// The column with exactly this header, or else one that differs in case and punctuation.
-fn find_title(row: &Row, title: &str) -> Option<usize> {
-    let name = normalized(title);
-    let exact = row.cells().position(|cell| !cell.is_empty() && cell == title);
-    exact.or_else(|| row.cells().position(|cell| !name.is_empty() && normalized(cell) == name))
+fn has_any(names: &[String], headers: &[&str]) -> bool {
+    names.iter().any(|name| headers.contains(&name.as_str()))
 }
 
 fn titles(row: &Row) -> String {

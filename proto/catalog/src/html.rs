@@ -13,6 +13,24 @@ pub fn is_html(text: &str) -> bool {
     ["</", "<br", "<p>", "&amp;", "&nbsp;"].iter().any(|markup| text.contains(markup))
 }
 
+/// Replaces references such as `&trade;` and `&#8482;` in text that has no other markup.
+pub fn decoded(text: &str) -> String {
+    let mut parts = text.split('&');
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'#');
+        let reference = part.split_once(';').filter(|(name, _)| is_name(name));
+        match reference.map(|(name, rest)| (to_text(&format!("&{name};")), rest)) {
+            // Of an unknown name, the semicolon remains. HTML would still read the `&not` in `&notes;`.
+            Some((character, rest)) if !character.ends_with(';') => {
+                plain.extend([if character.is_empty() { " " } else { &character }, rest]);
+            }
+            _ => plain.extend(["&", part]),
+        }
+    }
+    plain
+}
+
 /// Keeps paragraphs, lines and list items apart.
 pub fn to_text(html: &str) -> String {
     let mut plain = Plain::default();

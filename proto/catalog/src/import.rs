@@ -9,11 +9,14 @@ use encoding_rs::Encoding;
 use crate::field::{Field, Layout, Scope};
 use crate::findings::Findings;
 use crate::header::Header;
+use crate::mapping::Map;
 use crate::merge::Merger;
 use crate::rows::{RowReader, is_well_formed};
 use crate::sheet::Sheet;
 use crate::survey::Survey;
-use crate::{ItemDetails, Listings, NewItem, Offer, Problem, Update, encoding, split_prices, update};
+use crate::{
+    ItemDetails, Listings, NewItem, Offer, Problem, Update, encoding, split_prices, suspects, update,
+};
 
 /// What to do about a name that is too long.
 #[derive(Clone, Copy, PartialEq)]
@@ -34,7 +37,8 @@ pub struct ImportOptions {
     pub default_quantity: Option<u64>,
     /// A WHATWG label such as `windows-1250`. The default is to detect the encoding.
     pub encoding: Option<String>,
-    /// At most 32 of `FIELD=HEADER`. With an empty header, the field is not read.
+    /// At most 32 of `FIELD=HEADER`. With an empty header, the field is not read. `ignore=HEADER` dismisses a
+    /// column, which is needed if its header suggests a price, a discount, a currency or a status.
     pub map: Vec<String>,
     /// Rows with problems are left out, instead of making the file unusable.
     pub skip_invalid: bool,
@@ -85,18 +89,23 @@ impl Import {
         }
         let (sheet, guess) = encoding::decode(bytes, options.encoding.as_deref())
             .map(|(text, guess)| (Sheet::new(&text), guess))?;
-        let mut header = Header::find(&sheet, options)?;
+        let map = Map::parse(&options.map)?;
+        let mut header = Header::find(&sheet, &map, options)?;
         let mut survey = Survey::take(&sheet, &header)?;
         survey.has_named_categories &= options.scope == Scope::AllFields;
         if survey.has_named_categories && header.layout == Layout::Classic {
-            header = header.with_layout(Layout::Other, options)?;
+            header = header.with_layout(Layout::Other, &map, options);
         }
         let mut import = Import {
             ignored_columns: survey.ignored(&header),
             options: options.clone(),
             ..Import::default()
         };
-        header.check(&import.ignored_columns, options, &mut import.findings);
+        header.check(&import.ignored_columns, &map, options, &mut import.findings);
+        // The callers of `Catalog::read` would have no way to dismiss a column.
+        if options.scope == Scope::AllFields {
+            suspects::check(&header, &survey, &map, &mut import.findings);
+        }
         if !is_well_formed(&header, &header.row, &mut import.findings) || import.problem_count() > 0 {
             import.findings.is_fatal = true;
             return Ok(import);
@@ -126,7 +135,7 @@ impl Import {
                 ));
             }
         }
-        let foreign = reader.currency.filter(|code| *code != "USD");
+        let foreign = reader.pricing.currency.filter(|code| code != "USD");
         self.summary
             .extend(foreign.map(|code| format!("Prices in {code} are read as dollars, not converted.")));
         self.summary.extend(merger.notes(sheet));

@@ -1,10 +1,13 @@
 //! Parses and writes a seller's catalog as CSV. Does no I/O.
 //!
-//! [`Import`] decodes a file (`encoding`, `sheet`), assigns its columns to fields (`header`, `field`), turns each
-//! row into an [`Offer`] (`product`, `rows`), and compares the offers with what is on sale (`listings`, `update`).
+//! [`Import`] decodes a file (`encoding`, `sheet`), assigns its columns to fields (`header`, `field`), stops at
+//! ignored columns that may matter (`suspects`), turns each row into an [`Offer`] (`product`, `pricing`, `rows`), and
+//! compares the offers with what is on sale (`listings`, `update`).
 
 mod catalog;
 mod cells;
+mod currency;
+mod date;
 mod details;
 mod encoding;
 mod export;
@@ -15,14 +18,20 @@ mod html;
 mod import;
 mod item;
 mod listings;
+mod magento;
+mod mapping;
 mod merge;
 mod naming;
 mod offer;
+mod pricing;
 mod product;
 mod rows;
 mod sheet;
+mod sku;
 mod split_prices;
+mod status;
 mod survey;
+mod suspects;
 #[cfg(test)]
 mod tests;
 pub mod typed;

@@ -12,17 +12,25 @@ use serde_json::{Value, json};
 use crate::field::Field;
 use crate::findings::Findings;
 use crate::item::{Hash, NewItem, identity};
-use crate::{ItemDetails, Offer};
+use crate::sku::FragileSkus;
+use crate::{ItemDetails, Offer, html};
 
 /// A seller's listed items, each as the hashes by which offers can match it.
 #[derive(Default)]
-pub struct Listings(BTreeMap<ItemId, Vec<(Rule, Hash)>>);
+pub struct Listings {
+    keys: BTreeMap<ItemId, Vec<(Rule, Hash)>>,
+    pub(crate) fragile_skus: FragileSkus,
+}
 
 #[derive(Clone, Copy, PartialEq)]
 enum Rule {
     Identical,
     SkuAndTitle,
+    /// The same name or title, and SKUs that differ as if a spreadsheet had rewritten one.
+    RewrittenSku,
     Sku,
+    /// Like `RewrittenSku`, for a row without a name.
+    RewrittenSkuAlone,
     /// The classic fields are identical, and one side has no details.
     Classic,
     /// The same name or title, and one side has no SKU. If the row has a category, that and the condition too.
@@ -30,6 +38,29 @@ enum Rule {
     /// The same title, no SKU on either side, and a category by name: that may have been renamed since.
     Recategorized,
 }
+
+/// The form in which an offer is compared. Its item may have been listed by a release that read neither brands nor
+/// spare categories, and an update adds only the former.
+#[derive(Clone, Copy)]
+enum Form {
+    AsRead,
+    Uncategorized,
+    Unbranded,
+}
+
+const STEPS: [(Rule, Form); 11] = [
+    (Rule::Identical, Form::AsRead),
+    (Rule::Identical, Form::Uncategorized),
+    (Rule::Identical, Form::Unbranded),
+    (Rule::SkuAndTitle, Form::AsRead),
+    (Rule::RewrittenSku, Form::AsRead),
+    (Rule::Sku, Form::AsRead),
+    (Rule::RewrittenSkuAlone, Form::AsRead),
+    (Rule::Classic, Form::AsRead),
+    (Rule::Similar, Form::AsRead),
+    (Rule::Similar, Form::Uncategorized),
+    (Rule::Recategorized, Form::AsRead),
+];
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Match {
@@ -43,12 +74,14 @@ pub enum Match {
     Changed(ItemId),
     /// Like `Changed`, but several rows or items qualify.
     Ambiguous(ItemId),
+    /// Probably this item, but a spreadsheet has rewritten one of the two SKUs.
+    Rewritten(ItemId),
 }
 
 impl Listings {
     /// Whether this item is listed.
     pub fn contains(&self, id: &ItemId) -> bool {
-        self.0.contains_key(id)
+        self.keys.contains_key(id)
     }
 
     /// Adds a listed item.
@@ -65,7 +98,11 @@ impl Listings {
             kinds.push(json!([category, item.condition]));
         }
         let title = Some(&details.title).filter(|title| !title.is_empty() && **title != item.name);
-        for label in [&item.name].into_iter().chain(title) {
+        // The title may have been listed with a reference such as `&trade;`, which a row's title no longer has.
+        let decoded = Some(html::decoded(&details.title)).filter(|decoded| *decoded != details.title);
+        let labels = Vec::from_iter([&item.name].into_iter().chain(title).chain(&decoded));
+        self.fragile_skus.insert(id, &details.sku, &labels);
+        for label in labels {
             for similar in kinds.iter().map(|kind| similarity(label, kind)) {
                 keys.push((Rule::Similar, similar));
                 keys.extend(details.sku.is_empty().then(|| (Rule::Similar, flagged(similar))));
@@ -77,7 +114,7 @@ impl Listings {
                 .filter_map(|rule| Some((rule, by_sku(rule, &details)?))),
         );
         keys.shrink_to_fit();
-        self.0.insert(id, keys);
+        self.keys.insert(id, keys);
     }
 
     /// Drops the offers that are listed or that conflict with a listed item, and counts the former.
@@ -94,6 +131,7 @@ impl Listings {
                     );
                     findings.report(offer.row, Field::Name, detail);
                 }
+                Some(Match::Rewritten(id)) => self.fragile_skus.report(offer, id, findings),
             }
             false
         });
@@ -101,13 +139,20 @@ impl Listings {
     }
 
     pub(crate) fn compare(&self, offers: &[Offer]) -> Vec<Match> {
-        let mut free: BTreeMap<_, _> = self.0.iter().map(|(id, keys)| (*id, keys)).collect();
+        let mut free: BTreeMap<_, _> = self.keys.iter().map(|(id, keys)| (*id, keys)).collect();
         let by_id =
             |offer: &Offer| offer.id.filter(|id| free.remove(id).is_some()).map_or(Match::New, Match::Listed);
         let mut matches = Vec::from_iter(offers.iter().map(by_id));
-        for rule in
-            [Rule::Identical, Rule::SkuAndTitle, Rule::Sku, Rule::Classic, Rule::Similar, Rule::Recategorized]
-        {
+        for (rule, form) in STEPS {
+            if rule == Rule::RewrittenSku || rule == Rule::RewrittenSkuAlone {
+                let find = self.fragile_skus.finder(|id| free.contains_key(id));
+                for (offer, found) in offers.iter().zip(&mut matches) {
+                    if *found == Match::New && offer.label().is_empty() == (rule == Rule::RewrittenSkuAlone) {
+                        *found = find(offer).map_or(Match::New, Match::Rewritten);
+                    }
+                }
+                continue;
+            }
             let indexed_as = if rule == Rule::Recategorized { Rule::Similar } else { rule };
             let mut candidates: HashMap<Hash, Vec<ItemId>> = HashMap::new();
             for (id, keys) in &free {
@@ -119,7 +164,7 @@ impl Listings {
             let unmatched =
                 (0..offers.len()).filter(|at| !candidates.is_empty() && matches[*at] == Match::New);
             let found = Vec::from_iter(
-                unmatched.filter_map(|at| Some((at, candidates.get(&key(rule, &offers[at])?)?))),
+                unmatched.filter_map(|at| Some((at, candidates.get(&key_in(form, rule, &offers[at])?)?))),
             );
             let mut claims: HashMap<ItemId, usize> = HashMap::new();
             found.iter().for_each(|(_, ids)| *claims.entry(ids[0]).or_default() += 1);
@@ -146,27 +191,32 @@ impl Extend<(ItemId, NewItem)> for Listings {
     }
 }
 
+fn key_in(form: Form, rule: Rule, offer: &Offer) -> Option<Hash> {
+    match form {
+        Form::AsRead => key(rule, offer),
+        Form::Uncategorized => key(rule, &offer.uncategorized()?),
+        Form::Unbranded => key(rule, &offer.unbranded()?),
+    }
+}
+
 fn key(rule: Rule, offer: &Offer) -> Option<Hash> {
     let Offer { item, details, .. } = offer;
     match rule {
         Rule::Identical => Some(offer.identity()),
         Rule::SkuAndTitle | Rule::Sku => by_sku(rule, details),
+        Rule::RewrittenSku | Rule::RewrittenSkuAlone => None,
         Rule::Classic => {
             let classic = identity(item, &offer.category());
             Some(if details.are_unset() { classic } else { flagged(classic) })
         }
         Rule::Similar => {
-            let label = if details.title.is_empty() { &item.name } else { &details.title };
             let is_categorized = offer.gives(Field::Category) || offer.gives(Field::CategoryName);
             let kind = if is_categorized { json!([offer.category(), item.condition]) } else { Value::Null };
-            let similar = similarity(label, &kind);
+            let similar = similarity(offer.label(), &kind);
             Some(if details.sku.is_empty() { similar } else { flagged(similar) })
         }
-        Rule::Recategorized => {
-            let label = if details.title.is_empty() { &item.name } else { &details.title };
-            (offer.has_named_category && details.sku.is_empty())
-                .then(|| flagged(similarity(label, &Value::Null)))
-        }
+        Rule::Recategorized => (offer.has_named_category && details.sku.is_empty())
+            .then(|| flagged(similarity(offer.label(), &Value::Null))),
     }
 }
 

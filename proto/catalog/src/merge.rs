@@ -68,8 +68,8 @@ impl<'a> Merger<'a> {
         }
         let identity = (!alike.is_empty()).then(|| offer.identity());
         let covers = |at: &&usize| {
-            let other = &self.offers[**at].details;
-            other.covers(&offer.details) || offer.details.covers(other)
+            let other = &self.offers[**at];
+            other.covers(&offer) || offer.covers(other)
         };
         let found =
             identity.and_then(|it| self.identical.get(&it)).or_else(|| alike.iter().find(covers)).copied();
@@ -94,8 +94,8 @@ impl<'a> Merger<'a> {
             }
             if same.details.fingerprint() != offer.details.fingerprint() {
                 findings.remark(row.number, "Merged into an earlier row that differs only in empty details");
-                if offer.details.covers(&same.details) {
-                    same.details = offer.details;
+                if offer.covers(same) {
+                    (same.details, same.own_tags) = (offer.details, offer.own_tags);
                 }
             }
             self.merged += 1;

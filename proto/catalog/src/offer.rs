@@ -9,6 +9,9 @@ use crate::field::{Field, Fields};
 use crate::item::{Hash, identity, key_of};
 use crate::{ItemDetails, NewItem};
 
+/// The category of rows that have none.
+pub const UNCATEGORIZED: &str = "Uncategorized";
+
 /// An item of a file. It serializes as the body of `POST /items`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -24,13 +27,26 @@ pub struct Offer {
     pub(crate) id: Option<ItemId>,
     /// What the row states, as opposed to defaults and derived values.
     pub(crate) given: Fields,
+    /// How many tags precede those that a brand column adds.
+    pub(crate) own_tags: usize,
+    /// Whether the category's name comes from [`Field::SpareCategory`].
+    pub(crate) has_spare_category: bool,
 }
 
 impl Offer {
     pub(crate) fn new(row: usize, item: NewItem) -> Self {
         let (details, mut given) = (ItemDetails::default(), Fields::default());
         given.insert(Field::Category);
-        Offer { row, item, details, has_named_category: false, id: None, given }
+        Offer {
+            row,
+            item,
+            details,
+            has_named_category: false,
+            id: None,
+            given,
+            own_tags: 0,
+            has_spare_category: false,
+        }
     }
 
     /// The key under which every importer registers it. Without details, that is [`import_key`](crate::import_key).
@@ -47,6 +63,41 @@ impl Offer {
             true => json!(keyword::folded(&self.details.category_name)),
             false => json!(self.item.category),
         }
+    }
+
+    /// What a person would call the item. It is empty in an update that has no such column.
+    pub(crate) fn label(&self) -> &str {
+        if self.details.title.is_empty() { &self.item.name } else { &self.details.title }
+    }
+
+    /// The row's own tags, and those that its brands add.
+    pub(crate) fn tags(&self) -> (&[String], &[String]) {
+        self.details.tags.split_at_checked(self.own_tags).unwrap_or((&self.details.tags, &[]))
+    }
+
+    /// Whether each detail that `other` has is the same here. The marketplace may then merge the two.
+    pub(crate) fn covers(&self, other: &Offer) -> bool {
+        let covers = |own: &[String], other: &[String]| other.is_empty() || own == other;
+        let ((tags, brands), (other_tags, other_brands)) = (self.tags(), other.tags());
+        self.details.covers(&other.details)
+            && (self.details.tags == other.details.tags
+                || (covers(tags, other_tags) && covers(brands, other_brands)))
+    }
+
+    /// The offer as it is without a spare category, if it has one.
+    pub(crate) fn uncategorized(&self) -> Option<Offer> {
+        let mut offer = self.has_spare_category.then(|| self.clone())?;
+        offer.details.category_name = UNCATEGORIZED.into();
+        offer.given.remove(Field::CategoryName);
+        Some(offer)
+    }
+
+    /// The offer as it is without brands and without a spare category, if it has brands.
+    pub(crate) fn unbranded(&self) -> Option<Offer> {
+        let is_branded = self.own_tags < self.details.tags.len();
+        let mut offer = is_branded.then(|| self.uncategorized().unwrap_or_else(|| self.clone()))?;
+        offer.details.tags.truncate(self.own_tags);
+        Some(offer)
     }
 
     /// Equal for offers that only their details, other than the SKU, can keep apart.

@@ -10,6 +10,7 @@ use crate::field::{Field, Layout};
 use crate::findings::Findings;
 use crate::header::Header;
 use crate::sheet::{Row, Sheet};
+use crate::status::{self, Status};
 use crate::{ItemDetails, cells, html};
 
 /// A longer category or condition cell is invalid anyway.
@@ -23,7 +24,11 @@ pub struct Product {
     /// The cells, if the category is a number.
     pub category: String,
     pub condition: String,
-    pub is_unpublished: bool,
+    /// Further tags. A variant inherits them even if it has tags of its own.
+    pub brands: Vec<String>,
+    /// Whether the category's name comes from [`Field::SpareCategory`].
+    pub has_spare_category: bool,
+    pub status: Status,
 }
 
 /// Reads each row's product, and lets variants inherit from theirs.
@@ -44,7 +49,8 @@ impl<'a> Products<'a> {
         findings: &mut Findings,
     ) -> Self {
         let mut products = Products { header, has_named_categories, parents: HashMap::new(), previous: None };
-        for row in header.rows_below(sheet).take_while(|_| header.layout.is_shop_export()) {
+        let has_parents = matches!(header.layout, Layout::Shopify | Layout::WooCommerce);
+        for row in header.rows_below(sheet).take_while(|_| has_parents) {
             let cell = |field| header.cell(&row, field);
             let keys = match header.layout {
                 Layout::Shopify if !cell(Field::Title).is_empty() => vec![cell(Field::Handle).to_owned()],
@@ -66,7 +72,7 @@ impl<'a> Products<'a> {
         let header = self.header;
         let is_untitled = header.cell(row, Field::Title).is_empty();
         let parent = match header.layout {
-            Layout::Classic => None,
+            Layout::Classic | Layout::Magento => None,
             Layout::Shopify => self.parents.get(header.cell(row, Field::Handle)).map(Rc::as_ref),
             Layout::WooCommerce => {
                 // A numeric SKU may have gained a zero fraction in only one of the two columns.
@@ -105,10 +111,13 @@ impl<'a> Products<'a> {
     fn own(&self, row: &Row, findings: &mut Findings) -> Product {
         let cell = |field| self.header.cell(row, field);
         let (category_name, tags) = self.category_and_tags(row);
+        let spare = cells::line(&unescape(cell(Field::SpareCategory)));
+        let has_spare_category = self.has_named_categories && category_name.is_empty() && !spare.is_empty();
+        let category_name = if has_spare_category { spare } else { category_name };
         let title = match self.header.layout {
             Layout::Classic => unescape(cell(Field::Title)),
             _ if html::is_html(cell(Field::Title)) => html::to_text(&unescape(cell(Field::Title))),
-            _ => unescape(cell(Field::Title)),
+            _ => html::decoded(&unescape(cell(Field::Title))),
         };
         let mut details = ItemDetails {
             title,
@@ -133,23 +142,21 @@ impl<'a> Products<'a> {
         details.tags.iter_mut().for_each(|tag| fit(tag, TAG_CHARS, "Tags cut to 64 characters"));
         if details.tags.len() > TAGS {
             details.tags = details.tags[..TAGS].to_vec();
-            findings.remark(row.number, "Tags after the 50th left out");
+            findings.remark(row.number, TAGS_LEFT_OUT);
         }
         // A cut can leave a tag blank, or equal to another.
         if is_cut {
             details = details.tidied();
         }
-        let is_any = |field, words: &[&str]| {
-            words.iter().any(|word| cells::integer(cell(field)).eq_ignore_ascii_case(word))
-        };
         let number = if self.has_named_categories { "" } else { cell(Field::Category) };
         Product {
             row: row.number,
             details,
             category: format!("{number:.CELL_CHARS$}"),
             condition: format!("{:.CELL_CHARS$}", cell(Field::Condition)),
-            is_unpublished: is_any(Field::Published, &["false", "0", "-1", "'-1"])
-                || is_any(Field::Status, &["draft", "archived"]),
+            brands: self.brands(row),
+            has_spare_category,
+            status: status::of(self.header, row),
         }
     }
 
@@ -163,7 +170,8 @@ impl<'a> Products<'a> {
                     html::to_text(&text.replace("\\n", "\n").replace(">\n", "> ").replace('\n', "<br>"))
                 }
                 Layout::Shopify if text.contains(['<', '&']) => html::to_text(&text),
-                Layout::Other if html::is_html(&text) => html::to_text(&text),
+                Layout::Magento | Layout::Other if html::is_html(&text) => html::to_text(&text),
+                Layout::Magento | Layout::Other => html::decoded(&text),
                 _ => text,
             }
         };
@@ -191,6 +199,16 @@ impl<'a> Products<'a> {
         (first, tags)
     }
 
+    fn brands(&self, row: &Row) -> Vec<String> {
+        let brands =
+            self.header.filled_cells(row, Field::Brand).flat_map(|(_, cell)| match self.header.layout {
+                Layout::WooCommerce => woocommerce_list(cell),
+                _ => vec![html::decoded(&unescape(cell))],
+            });
+        let tags = brands.map(|brand| cells::line(cells::cut(&cells::line(&brand), TAG_CHARS)));
+        tags.filter(|tag| !tag.is_empty()).take(TAGS).collect()
+    }
+
     fn image(&self, row: &Row, field: Field, findings: &mut Findings) -> Option<String> {
         let cell = Some(self.header.cell(row, field)).filter(|cell| !cell.is_empty())?;
         let separators: &[&str] =
@@ -207,11 +225,13 @@ impl<'a> Products<'a> {
     }
 }
 
+pub const TAGS_LEFT_OUT: &str = "Tags after the 50th left out";
 pub const TITLES_CUT: &str = "Titles cut to 255 characters";
 
 impl Product {
     fn or(mut self, parent: &Product) -> Product {
         let (own, inherited) = (&mut self.details, &parent.details);
+        self.has_spare_category |= own.category_name.is_empty() && parent.has_spare_category;
         for (text, other) in [
             (&mut own.title, &inherited.title),
             (&mut own.description, &inherited.description),
@@ -227,7 +247,13 @@ impl Product {
         if own.tags.is_empty() {
             own.tags.clone_from(&inherited.tags);
         }
-        self.is_unpublished |= parent.is_unpublished;
+        if self.brands.is_empty() {
+            self.brands.clone_from(&parent.brands);
+        }
+        // Each variant has its own stock.
+        if parent.status != Status::SoldOut {
+            self.status = self.status.max(parent.status.clone());
+        }
         self
     }
 }

@@ -1,7 +1,5 @@
 //! Turns a row into an offer, or says why it is none.
 
-use std::time::SystemTime;
-
 use agora_proto::Cents;
 use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, TITLE_CHARS};
 use agora_proto::text::is_blank;
@@ -9,13 +7,17 @@ use agora_proto::text::is_blank;
 use crate::field::{Field, Fields, Layout, normalized};
 use crate::findings::Findings;
 use crate::header::Header;
-use crate::product::{Product, Products, TITLES_CUT};
+use crate::magento::Magento;
+use crate::offer::UNCATEGORIZED;
+use crate::pricing::Pricing;
+use crate::product::{Product, Products, TAGS_LEFT_OUT, TITLES_CUT};
 use crate::sheet::{Row, Sheet};
+use crate::status::Status;
 use crate::survey::Survey;
-use crate::{Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, naming, typed};
+use crate::{
+    Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, currency, naming, typed,
+};
 
-/// The category of rows that have none.
-const UNCATEGORIZED: &str = "Uncategorized";
 const TOTALS: [&str; 8] = ["total", "totals", "subtotal", "grandtotal", "sum", "summe", "gesamt", "totale"];
 const UNITS: [&str; 10] = ["pcs", "pc", "pieces", "unit", "units", "each", "ea", "items", "count", "stk"];
 
@@ -24,10 +26,9 @@ pub struct RowReader<'a> {
     survey: &'a Survey,
     options: &'a ImportOptions,
     products: Products<'a>,
-    /// `YYYY-MM-DD`, in UTC.
-    today: String,
+    magento: Magento,
     rows_read: usize,
-    pub currency: Option<&'static str>,
+    pub pricing: Pricing<'a>,
     pub findings: &'a mut Findings,
 }
 
@@ -40,12 +41,8 @@ impl<'a> RowReader<'a> {
         findings: &'a mut Findings,
     ) -> Self {
         let products = Products::new(sheet, header, survey.has_named_categories, findings);
-        let today = format!(
-            "{:.10}",
-            humantime::format_rfc3339(SystemTime::now().max(SystemTime::UNIX_EPOCH)).to_string()
-        );
-        let currency = typed::currency(header.cell(&header.row, Field::Price));
-        RowReader { header, survey, options, products, today, rows_read: 0, currency, findings }
+        let (magento, pricing) = (Magento::survey(sheet, header), Pricing::new(header));
+        RowReader { header, survey, options, products, magento, rows_read: 0, pricing, findings }
     }
 
     /// The offer, and its name if that was truncated. If there is none, the findings say why.
@@ -59,11 +56,12 @@ impl<'a> RowReader<'a> {
             return None;
         }
         let product = self.products.of(row, self.findings);
-        if product.is_unpublished {
-            self.findings.remark(row.number, "Drafts and unpublished products left out");
-            return None;
+        match product.status {
+            Status::OnSale | Status::SoldOut => return self.offer(row, product),
+            Status::Unknown(why) => self.findings.report(row.number, Field::Status, why),
+            Status::Withdrawn => self.findings.remark(row.number, "Drafts and unpublished products left out"),
         }
-        self.offer(row, product)
+        None
     }
 
     fn not_an_item(&mut self, row: &Row) -> Option<&'static str> {
@@ -74,8 +72,10 @@ impl<'a> RowReader<'a> {
         if self.is_totals(row) {
             Some("Totals left out")
         } else if self.is_units(row) {
-            self.currency = self.currency.or(typed::currency(cell(Field::Price)));
+            self.pricing.read_units(row);
             Some("Units under the header left out")
+        } else if let Some(remark) = self.magento.left_out(header, row) {
+            Some(remark)
         } else if kind.contains("variable") {
             Some("Variable products, of which only the variations become items")
         } else if kind.contains("grouped") || kind.contains("external") {
@@ -85,7 +85,7 @@ impl<'a> RowReader<'a> {
             && header.options(row).next().is_none()
         {
             Some("Further images left out")
-        } else if header.layout.is_shop_export() && typed::price(self.price_cell(row).1) == Ok(Cents(0)) {
+        } else if header.layout.is_shop_export() && self.pricing.is_free(row) {
             Some("Free products left out, since a price is at least 0.01")
         } else {
             None
@@ -112,7 +112,7 @@ impl<'a> RowReader<'a> {
         let [price, quantity] = [Field::Price, Field::Quantity].map(|field| self.header.cell(row, field));
         let is_unit = |cell: &str| {
             cell.starts_with(['(', '['])
-                || typed::currency(cell).is_some()
+                || currency::sign(cell).is_some()
                 || UNITS.contains(&normalized(cell).as_str())
         };
         self.rows_read == 1
@@ -122,14 +122,19 @@ impl<'a> RowReader<'a> {
 
     fn offer(&mut self, row: &Row, product: Product) -> Option<(Offer, Option<String>)> {
         let (header, problems) = (self.header, self.findings.problem_count);
-        let Product { mut details, category, condition, .. } = product;
+        let Product { mut details, category, condition, brands, has_spare_category, status, .. } = product;
         let mut given = Fields::default();
         let names = self.name(row, &mut details, &mut given);
         let category = self.category(row, &category, &mut details, &mut given);
         let keywords = self.keywords(row, &mut details, &mut given);
+        // Brands come after the keywords, so that an item has the same ones with and without that column.
+        let own_tags = details.tags.len();
+        if !details.add_tags(&brands) {
+            self.findings.remark(row.number, TAGS_LEFT_OUT);
+        }
         let condition = self.condition(row, &condition, &mut given);
         let price = self.price(row, &mut given);
-        let quantity = self.quantity(row, &mut given);
+        let quantity = self.quantity(row, &status, &mut given);
         details.sku = self.sku(row).unwrap_or_default();
         let id = Some(header.cell(row, Field::ItemId)).filter(|cell| self.options.update && !cell.is_empty());
         let id = id.and_then(|cell| self.findings.parse(row.number, Field::ItemId, cell, cells::item_id));
@@ -153,8 +158,8 @@ impl<'a> RowReader<'a> {
             price: price?,
             quantity: quantity?,
         };
-        let offer =
-            Offer { row: row.number, item, details, has_named_category: category.is_none(), id, given };
+        let (row, has_named_category) = (row.number, category.is_none());
+        let offer = Offer { row, item, details, has_named_category, id, given, own_tags, has_spare_category };
         (self.findings.problem_count == problems).then_some((offer, full_name))
     }
 
@@ -262,44 +267,15 @@ impl<'a> RowReader<'a> {
         self.findings.parse(row.number, Field::Condition, cell, cells::condition)
     }
 
-    /// The sale price while its sale lasts, or else the regular price.
-    fn price_cell<'r>(&self, row: &'r Row) -> (Field, &'r str) {
-        let cell = |field| self.header.cell(row, field);
-        let [starts, ends] = [Field::SaleStarts, Field::SaleEnds].map(cell);
-        let is_on_sale = !cell(Field::SalePrice).is_empty()
-            && (starts.is_empty() || cells::date(starts).is_some_and(|starts| starts <= self.today.as_str()))
-            && (ends.is_empty() || cells::date(ends).is_some_and(|ends| ends >= self.today.as_str()));
-        let field = if is_on_sale { Field::SalePrice } else { Field::Price };
-        (field, cell(field))
-    }
-
     fn price(&mut self, row: &Row, given: &mut Fields) -> Option<Cents> {
         if !self.header.has(Field::Price) {
             return Some(Cents(0));
         }
         given.insert(Field::Price);
-        let (field, cell) = self.price_cell(row);
-        if field == Field::SalePrice {
-            self.findings.remark(row.number, "Sale prices used");
-        } else if !self.header.cell(row, Field::SalePrice).is_empty() {
-            self.findings
-                .remark(row.number, "Sale prices ignored, since their dates (YYYY-MM-DD) exclude today");
-        }
-        let price = self.findings.parse(row.number, Field::Price, cell, cells::price)?;
-        if let Some(code) = typed::currency(cell) {
-            let first = *self.currency.get_or_insert(code);
-            if code != first {
-                self.findings.report(
-                    row.number,
-                    Field::Price,
-                    format!("{code} after {first}; use one currency"),
-                );
-            }
-        }
-        Some(price)
+        self.pricing.read(row, self.findings)
     }
 
-    fn quantity(&mut self, row: &Row, given: &mut Fields) -> Option<u64> {
+    fn quantity(&mut self, row: &Row, status: &Status, given: &mut Fields) -> Option<u64> {
         let header = self.header;
         let cell = header.cell(row, Field::Quantity);
         let is_negative = header.layout.is_shop_export()
@@ -313,7 +289,8 @@ impl<'a> RowReader<'a> {
             || (header.has(Field::Tracker)
                 && header.cell(row, Field::Tracker).is_empty()
                 && (cells::integer(cell) == "0" || is_negative));
-        let is_sold_out = is_untracked && cells::integer(header.cell(row, Field::InStock)) == "0";
+        let is_sold_out = is_untracked
+            && (*status == Status::SoldOut || cells::integer(header.cell(row, Field::InStock)) == "0");
         if is_untracked && !is_sold_out {
             return self.default_quantity(row);
         }

@@ -50,6 +50,10 @@ impl Survey {
         Ok(Survey { filled, has_named_categories, has_decimal_quantities })
     }
 
+    pub fn is_filled(&self, at: usize) -> bool {
+        self.filled[at]
+    }
+
     /// The columns that hold no field. A shop's export has many empty ones, which are not worth naming.
     pub fn ignored(&self, header: &Header) -> Vec<String> {
         let is_named = |at: usize| !header.row.cell(at).is_empty() && !header.layout.is_shop_export();

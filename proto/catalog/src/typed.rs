@@ -2,18 +2,21 @@
 
 use agora_proto::Cents;
 
-/// Each currency's code, then its symbols. Amounts are never converted.
-const CURRENCIES: [&[&str]; 6] =
-    [&["USD", "US$", "$"], &["EUR", "€"], &["GBP", "£"], &["CHF"], &["JPY", "¥"], &["INR", "₹"]];
+use crate::currency;
+
 const NUMBER_BYTES_MAX: usize = 255;
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
 
 /// Parses a price such as `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00` or `2.490E+01`.
 pub fn price(text: &str) -> Result<Cents, String> {
-    let text = ascii_digits(text.trim()).to_ascii_uppercase();
-    let bare =
-        CURRENCIES.into_iter().flatten().find_map(|sign| text.strip_prefix(sign).or(text.strip_suffix(sign)));
-    let (whole, fraction) = decimal(bare.unwrap_or(&text), "an amount like 12.34")?;
+    let text = ascii_digits(text.trim()).to_uppercase();
+    let sign = currency::sign(&text).unwrap_or_default();
+    let amount = without_sign(&text, sign).unwrap_or(&text).trim();
+    // The yen and the won have no fractions, so `2,980` is not ambiguous.
+    let is_whole = ["JPY", "KRW"].contains(&currency::code(sign))
+        && amount.split_once(',').is_some_and(|(_, units)| units.len() == 3);
+    let amount = if is_whole { &format!("{amount}.00") } else { amount };
+    let (whole, fraction) = decimal(amount, "an amount like 12.34")?;
     // Binary floating point leaves noise such as 24.899999999999999.
     let carry = match fraction.get(2..).unwrap_or_default() {
         "" => 0,
@@ -26,10 +29,15 @@ pub fn price(text: &str) -> Result<Cents, String> {
     Ok(Cents(cents.saturating_add(carry)))
 }
 
-/// The code of the currency that a price or its column's header names.
-pub(crate) fn currency(text: &str) -> Option<&'static str> {
-    let text = ascii_digits(text).to_ascii_uppercase();
-    CURRENCIES.iter().find(|signs| signs.iter().any(|sign| text.contains(sign))).map(|signs| signs[0])
+/// An abbreviation such as `руб.` may have its dot, but in `$.50` the dot belongs to the amount.
+fn without_sign<'a>(text: &'a str, sign: &str) -> Option<&'a str> {
+    let undotted = text.strip_suffix('.').unwrap_or(text);
+    match text.strip_prefix(sign) {
+        _ if sign.is_empty() => None,
+        Some(rest) if sign.ends_with(char::is_alphabetic) && rest.starts_with('.') => rest.strip_prefix(". "),
+        Some(rest) => Some(rest),
+        None => undotted.strip_suffix(sign),
+    }
 }
 
 /// Parses a whole number up to `most`, such as `12`, `12.00` or `1 200`.
@@ -50,6 +58,7 @@ pub(crate) fn ascii_digits(text: &str) -> String {
         '\u{66b}' => '.',
         '\u{66c}' => ',',
         '￥' => '¥',
+        '￦' => '₩',
         _ => c,
     };
     text.chars().map(replace).collect()
@@ -130,6 +139,25 @@ mod tests {
             for text in [format!("${number}"), format!(" {number}\u{a0}€"), number] {
                 assert_eq!(price(&text), Ok(Cents(thousands * 100_000 + units * 100 + cents)), "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn a_currency_may_be_written_as_at_home() {
+        for (cents, texts) in [
+            (
+                298_000,
+                &["2980円", "2,980円", "￥２，９８０", "2,980원", "2 980 руб.", "2980р.", "2980 Ft"][..],
+            ),
+            (2490, &["24,90 zł", "24,90 Kč", "kr. 24,90", "24,90 kr.", "R$ 24,90", "CAD24.90", "us$24.90"]),
+            (50, &["$.50"]),
+        ] {
+            for text in texts {
+                assert_eq!(price(text), Ok(Cents(cents)), "{text}");
+            }
+        }
+        for text in ["24 kg", "2万円", "1,299 zł", "$5 €", "kr.50", "5 тыс. руб."] {
+            assert!(price(text).is_err(), "{text}");
         }
     }
 

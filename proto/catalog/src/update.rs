@@ -10,7 +10,8 @@ use crate::field::Field;
 use crate::findings::Findings;
 use crate::item::folded;
 use crate::listings::Match;
-use crate::{Condition, ImportOptions, ItemDetails, Listings, NewItem, Offer};
+use crate::product::TAGS_LEFT_OUT;
+use crate::{Condition, ImportOptions, ItemDetails, Listings, NewItem, Offer, sku};
 
 /// The difference between a row and its listed item. A field that is `None` stays as it is.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,6 +52,9 @@ pub fn plan(
     listed.iter().for_each(|(id, item, details)| listings.insert(*id, item, details));
     let listed: HashMap<_, _> = listed.iter().map(|(id, item, details)| (*id, (item, details))).collect();
     let (matches, mut updates) = (listings.compare(offers), Vec::new());
+    let is_rewritten = |id, offer: &Offer| {
+        listed.get(&id).is_some_and(|(_, details)| sku::change(&details.sku, &offer.details.sku).is_some())
+    };
     for (offer, found) in take(offers).into_iter().zip(matches) {
         match (offer.id, found) {
             (Some(id), _) if found != Match::Listed(id) => {
@@ -65,6 +69,9 @@ pub fn plan(
                     format!("{id} {why}; for a new item, clear this cell"),
                 );
             }
+            (_, Match::Rewritten(id)) => listings.fragile_skus.report(&offer, id, findings),
+            // The id finds the item, but the update would corrupt its SKU.
+            (Some(id), _) if is_rewritten(id, &offer) => listings.fragile_skus.report(&offer, id, findings),
             (_, Match::Listed(id) | Match::Changed(id)) => {
                 updates.extend(
                     listed.get(&id).map(|(item, details)| compare(offer, id, item, details, findings)),
@@ -109,15 +116,27 @@ fn compare(
     if is_moved || (is_renamed && !can_name) {
         findings.remark(row, "Categories left unchanged, since an item's category and its name are fixed");
     }
+    let (own_tags, brands) = offer.tags();
+    // Keywords are not derived from brands, so gaining one leaves them alone.
+    let is_retagged =
+        given.contains(Field::Tags) && ![own_tags, &offer.details.tags].contains(&&details.tags[..]);
+    let tags = if given.contains(Field::Tags) {
+        offer.details.tags.clone()
+    } else {
+        let mut kept = ItemDetails { tags: details.tags.clone(), ..ItemDetails::default() };
+        if !kept.add_tags(brands) {
+            findings.remark(row, TAGS_LEFT_OUT);
+        }
+        kept.tags
+    };
     let Offer { item: new, details: new_details, .. } = offer;
     let differs = |field, is_same: bool| given.contains(field) && !is_same;
     let title = differs(Field::Title, new_details.title == details.title);
-    let tags = differs(Field::Tags, new_details.tags == details.tags);
     // What is derived follows its source, and otherwise keeps the seller's edits.
     let has_title = !new_details.title.is_empty();
     let takes_name = given.contains(Field::Name) || (title && has_title);
-    let takes_keywords =
-        given.contains(Field::Keywords) || (!given.contains(Field::Name) && has_title && (title || tags));
+    let takes_keywords = given.contains(Field::Keywords)
+        || (!given.contains(Field::Name) && has_title && (title || is_retagged));
     let sku = differs(Field::Sku, new_details.sku == details.sku);
     let description = differs(Field::Description, new_details.description == details.description);
     let image_url = differs(Field::ImageUrl, new_details.image_url == details.image_url);
@@ -133,7 +152,7 @@ fn compare(
         sku: sku.then_some(new_details.sku),
         title: title.then_some(new_details.title),
         description: description.then_some(new_details.description),
-        tags: tags.then_some(new_details.tags),
+        tags: (tags != details.tags).then_some(tags),
         image_url: image_url.then_some(new_details.image_url),
         category_name: (is_renamed && can_name).then_some(new_details.category_name),
     }

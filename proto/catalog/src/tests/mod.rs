@@ -1,5 +1,7 @@
 mod classic;
+mod headers;
 mod limits;
+mod prices;
 mod sheets;
 mod shops;
 mod updates;
@@ -12,6 +14,10 @@ fn options(change: impl FnOnce(&mut ImportOptions)) -> ImportOptions {
     let mut options = ImportOptions::default();
     change(&mut options);
     options
+}
+
+fn mapped(map: &[&str]) -> ImportOptions {
+    options(|it| it.map = map.iter().map(ToString::to_string).collect())
 }
 
 fn read(file: impl AsRef<[u8]>) -> Import {

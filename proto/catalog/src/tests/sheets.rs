@@ -25,8 +25,9 @@ fn rows_that_differ_only_in_an_ignored_column_are_named() {
 fn a_classic_file_keeps_its_items_and_keys() {
     let file =
         format!("{HEADER},Stock,Status,Sale price,Size\nDesk lamp,3,lamp light,new,24.90,10,7,draft,5,XL");
-    let (offer, catalog) =
-        (read(&file).offers.remove(0), Catalog::read(file.as_bytes(), LongNames::Refuse).unwrap());
+    assert!(problems(&mut read(&file))[0].contains("--map 'sale_price=Sale price'"));
+    let offer = valid(&file, &mapped(&["ignore=Status", "ignore=Sale price"])).offers.remove(0);
+    let catalog = Catalog::read(file.as_bytes(), LongNames::Refuse).unwrap();
     let expected = json!({"name": "Desk lamp", "category": 3, "keywords": ["lamp", "light"], "condition": "new",
         "price": "24.90", "quantity": 10});
     assert_eq!((json!(offer), json!(catalog.items[0])), (expected.clone(), expected));
@@ -147,6 +148,28 @@ fn a_title_loses_its_markup_and_gives_composed_keywords() {
         read("Title,Price,Qty\n<b>Salt</b> &amp; Foc\u{327}ru\u{308}ve\u{301},5,1").offers.remove(0).item;
     assert!(item.name.starts_with("Salt & Foc"));
     assert_eq!(item.keywords, ["salt", "foçrüvé"]);
+}
+
+#[test]
+fn character_references_are_read_without_other_markup() {
+    let file = "Title,Description,Price,Qty\nMug&trade; <3 R&D; &notes; &#233;,\"a&deg;\nb\",5,1";
+    let details = read(file).offers.remove(0).details;
+    assert_eq!((&*details.title, &*details.description), ("Mug™ <3 R&D; &notes; é", "a°\nb"));
+}
+
+#[test]
+fn brands_are_tags_and_keep_items_apart() {
+    let file = "Title,Vendor,Brand,Tags,Price,Qty\nWax,\"Ek, Inc.\",Toko,ski,5,1\nWax,,Swix,ski,5,1";
+    let offers = valid(file, &mapped(&[])).offers;
+    let tags = Vec::from_iter(offers.iter().map(|offer| offer.details.tags.join("|")));
+    assert_eq!(tags, ["ski|Ek, Inc.|Toko", "ski|Swix"]);
+    assert_eq!(offers[0].item.keywords, ["wax", "ski"]);
+}
+
+#[test]
+fn a_workbook_is_refused_with_the_way_to_save_it() {
+    let why = Import::read(b"PK\x03\x04\x14\0", &mapped(&[])).err().unwrap();
+    assert!(why.contains(".xlsx") && why.contains("Save As"), "{why}");
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn shopify_variants_inherit_from_their_product() {
     assert_eq!(summary(&import), expected);
     let moss = json!({"name": "Waxed Cotton Field Coa - Moss, M", "condition": "new", "price": "102.00", "quantity": 4,
         "keywords": ["waxed", "cotton", "field", "coat", "hood"], "title": "Waxed Cotton Field Coat with Hood - Moss, M",
-        "description": "Warm & dry.\n\n• Wax\n• S,M,L", "tags": ["Rain", "Outerwear"], "category_name": "Coats",
+        "description": "Warm & dry.\n\n• Wax\n• S,M,L", "tags": ["Rain", "Outerwear", "Acme"], "category_name": "Coats",
         "image_url": "https://img.example/moss.jpg"});
     assert_eq!(json!(import.offers[2]), moss);
     assert_eq!(import.offers[1].details.image_url, "https://img.example/coat.jpg");
@@ -54,7 +54,7 @@ fn shopify_variants_inherit_from_their_product() {
         "No category, so listed under \"Uncategorized\": row 6.",
         "Drafts and unpublished products left out: rows 7, 8.",
         "Free products left out, since a price is at least 0.01: row 9.",
-        "Columns ignored: Vendor, Option1 Name.",
+        "Columns ignored: Option1 Name.",
     ];
     assert_eq!(import.notes(), notes);
 }

@@ -153,3 +153,80 @@ fn a_renamed_category_does_not_double_its_items() {
         assert!(import.offers.is_empty() && problems(&mut import)[0].contains("7-1"));
     }
 }
+
+#[test]
+fn a_sku_that_a_spreadsheet_rewrote_is_refused_by_name() {
+    let file = |sku: &str| format!("SKU;Title;Price;Qty\n{sku};Mug;5;2");
+    for (original, rewritten, change) in [
+        ("0017", "17", "dropped its leading zeros"),
+        ("4006381333931", "4.00638E+12", "rounded it"),
+        ("4006389999999", "4,00639E+12", "rounded it"),
+        ("12345678901234567", "12345678901234500", "rounded it"),
+        ("1.10", "1.1", "reformatted it"),
+        ("1700", "1,700.00", "reformatted it"),
+        ("3-17", "17-Mar", "turned it into a date"),
+        ("MAR1", "3/1/2040", "turned it into a date"),
+    ] {
+        let (before, after) = (listed(&file(original)), file(rewritten));
+        let expected =
+            format!("7-1 is listed with the SKU \"{original}\", and a spreadsheet seems to have {change}");
+        for mut import in [
+            rerun(&after, &before).1,
+            update(&after, &before).1,
+            update(&format!("sku;price\n{rewritten};6"), &before).1,
+            update(&format!("item_id;sku\n7-1;{rewritten}"), &before).1,
+        ] {
+            let problems = problems(&mut import).concat();
+            assert!(import.offers.is_empty() && problems.contains(&expected), "{expected} {problems}");
+        }
+        let mut restored = update(&file(original), &listed(&after)).1;
+        assert!(problems(&mut restored)[0].contains("a spreadsheet seems"), "{original}");
+    }
+}
+
+#[test]
+fn skus_that_only_look_alike_are_different_items() {
+    let listed = listed("SKU,Title,Price,Qty\n0017,Mug,5,2\n1-1,Jug,5,2\n12345678901234567,Pot,5,2");
+    for rows in ["18,Mug", "17,Cup", "1-2,Jug", "12345678901234568,Pot", "0017,Mug,5,2\n17,Mug"] {
+        let (updates, rest) = update(&format!("SKU,Title,Price,Qty\n{rows},5,2"), &listed);
+        assert_eq!((updates.len(), rest.problem_count(), rest.offers.len()), (0, 0, 1), "{rows}");
+    }
+}
+
+#[test]
+fn an_item_listed_without_its_brand_is_skipped_and_gains_it_by_an_update() {
+    let file =
+        "Title,Vendor,Tags,Price,Qty\nBoard,Burton,snowboards,5,2\nBoard,Burton,,5,1\nWax,Toko,toko,3,1";
+    let mut listed = listed(&file.replace("Vendor", "Other"));
+    let (skipped, rest) = rerun(file, &listed);
+    assert_eq!((skipped, rest.problem_count(), rest.offers.len()), (2, 0, 0));
+    let branded = [Update { tags: Some(vec!["snowboards".into(), "Burton".into()]), ..of(2, "7-1") }];
+    assert_eq!(update(file, &listed).0, branded);
+    assert_eq!(update("Title,Brand\nBoard,Burton\nWax,", &listed).0, branded);
+    listed[0].1.keywords = vec!["edited".into()];
+    assert_eq!(update(file, &listed).0, branded);
+}
+
+#[test]
+fn an_uncategorized_item_is_still_found_by_a_row_with_a_product_category() {
+    let file = "Handle,Title,Vendor,Product Category,Type,Option1 Value,Variant Price,Variant Inventory Qty\n\
+                mug,Mug,Acme,Home > Cups,,S,5,2\nmug,,,,,L,6,2\njug,Jug,Acme,Home > Cups,Jugs,,7,2";
+    let categories = Vec::from_iter(listed(file).into_iter().map(|it| it.2.category_name));
+    assert_eq!(categories, ["Home > Cups", "Home > Cups", "Jugs"]);
+    let branded = file.replace("Product Category", "Other");
+    for earlier in [branded.replace("Vendor", "Another"), branded] {
+        let listed = listed(&earlier);
+        assert_eq!(rerun(file, &listed).0, 3);
+        let (updates, rest) = update(&file.replace("S,5", "S,4"), &listed);
+        assert_eq!((updates[0].price, rest.problem_count(), rest.offers.len()), (Some(Cents(400)), 0, 0));
+    }
+}
+
+#[test]
+fn a_title_listed_with_a_character_reference_is_corrected_and_not_doubled() {
+    let file = "Title,Price,Qty\nMug&trade;,5,2";
+    let mut listed = listed(file);
+    (listed[0].1.name, listed[0].2.title) = ("Mug&trade;".into(), "Mug&trade;".into());
+    assert!(problems(&mut rerun(file, &listed).1)[0].contains("already listed as 7-1"));
+    assert_eq!(update(file, &listed).0[0].title.as_deref(), Some("Mug™"));
+}

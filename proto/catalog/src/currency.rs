@@ -1,0 +1,63 @@
+//! The currencies that a price, a header or a cell can name. Amounts are never converted.
+
+use crate::typed::ascii_digits;
+
+/// Each currency's code, then its signs, in upper case. A shared sign alone stands for the first that has it.
+const CURRENCIES: &[&[&str]] = &[
+    &["USD", "US$", "$"],
+    &["EUR", "€"],
+    &["GBP", "£"],
+    &["CHF"],
+    &["JPY", "¥", "円"],
+    &["INR", "₹"],
+    &["AUD", "AU$", "A$", "$"],
+    &["BRL", "R$"],
+    &["CAD", "CA$", "C$", "$"],
+    &["CNY", "RMB", "元", "¥"],
+    &["CZK", "KČ"],
+    &["HUF", "FT"],
+    &["ILS", "₪"],
+    &["KRW", "₩", "원"],
+    &["MXN", "MX$", "$"],
+    &["NZD", "NZ$", "$"],
+    &["PLN", "ZŁ"],
+    &["RON", "LEI"],
+    &["RUB", "₽", "РУБ", "Р"],
+    &["THB", "฿"],
+    &["TRY", "₺", "TL"],
+    &["UAH", "₴", "ГРН"],
+    &["VND", "₫"],
+    // None of the crowns is the likely one, so their sign stands for itself.
+    &["KR"],
+    &["DKK", "KR"],
+    &["NOK", "KR"],
+    &["SEK", "KR"],
+];
+
+/// The first code or sign in a price or a header. It must be a word of its own, or `Country` would name the lira.
+pub fn sign(text: &str) -> Option<&'static str> {
+    let text = ascii_digits(text).to_uppercase();
+    let words = text.split(|c: char| c.is_whitespace() || (c.is_ascii() && !c.is_alphabetic() && c != '$'));
+    words.filter(|word| !word.is_empty()).find_map(|word| {
+        let word = word.rsplit_once("PRICE").map_or(word, |(_, rest)| rest);
+        CURRENCIES.iter().copied().flatten().copied().find(|sign| *sign == word)
+    })
+}
+
+/// The code of a sign. An unknown code stands for itself.
+pub fn code(sign: &str) -> &str {
+    CURRENCIES.iter().find(|signs| signs.contains(&sign)).map_or(sign, |signs| signs[0])
+}
+
+/// Whether an amount in the currency `code` may be written with this sign.
+pub fn has_sign(code: &str, sign: &str) -> bool {
+    code == sign || CURRENCIES.iter().any(|signs| signs[0] == code && signs.contains(&sign))
+}
+
+/// Parses the cell of a currency column into a sign or a code, which need not be one that we know.
+pub fn parse(cell: &str) -> Result<String, String> {
+    if cell.len() == 3 && cell.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+        return Ok(cell.to_ascii_uppercase());
+    }
+    sign(cell).map(String::from).ok_or_else(|| "not a currency code like USD".into())
+}

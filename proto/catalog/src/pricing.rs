@@ -1,0 +1,153 @@
+//! Finds the price at which a row sells today, and checks that all rows have one currency.
+
+use agora_proto::Cents;
+
+use crate::date::{self, Date};
+use crate::field::{Field, Layout};
+use crate::findings::{Findings, quoting};
+use crate::header::Header;
+use crate::mapping::{flag, ignore_flag};
+use crate::sheet::Row;
+use crate::{cells, currency, typed};
+
+/// The field at fault, and what is wrong with it.
+type Fault = (Field, String);
+
+pub struct Pricing<'a> {
+    header: &'a Header,
+    today: Date,
+    /// The currency signs in the headers of the price and of the sale price.
+    header_signs: [Option<&'static str>; 2],
+    /// The code of the first currency that the file names.
+    pub currency: Option<String>,
+}
+
+impl<'a> Pricing<'a> {
+    pub fn new(header: &'a Header) -> Self {
+        let header_signs =
+            [Field::Price, Field::SalePrice].map(|field| currency::sign(header.cell(&header.row, field)));
+        Pricing { header, today: Date::today(), header_signs, currency: None }
+    }
+
+    /// Takes the currency from a row of units.
+    pub fn read_units(&mut self, row: &Row) {
+        let sign = self.header_signs[0].or(currency::sign(self.header.cell(row, Field::Price)));
+        self.currency = sign.map(|sign| currency::code(sign).to_owned());
+    }
+
+    pub fn is_free(&self, row: &Row) -> bool {
+        self.choose(row).is_ok_and(|(field, _)| typed::price(self.header.cell(row, field)) == Ok(Cents(0)))
+    }
+
+    /// If there is no price, the findings say why.
+    pub fn read(&mut self, row: &Row, findings: &mut Findings) -> Option<Cents> {
+        let priced = self.choose(row).and_then(|(field, remark)| {
+            let cell = self.header.cell(row, field);
+            let price = cells::price(cell).map_err(|why| (field, quoting(cell, &why)))?;
+            self.check_currency(row, field)?;
+            Ok((price, remark))
+        });
+        let (price, remark) = priced.map_err(|(field, why)| findings.report(row.number, field, why)).ok()?;
+        if let Some(remark) = remark {
+            findings.remark(row.number, remark);
+        }
+        Some(price)
+    }
+
+    /// The sale price while its sale lasts, or else the regular price, with a note on the choice.
+    fn choose(&self, row: &Row) -> Result<(Field, Option<&'static str>), Fault> {
+        let header = self.header;
+        let [regular, sale] = [Field::Price, Field::SalePrice].map(|field| header.cell(row, field));
+        let ignore = |field| ignore_flag(header.cell(&header.row, field));
+        if !header.has(Field::SalePrice) {
+            // The dates can only be those of the file's one price.
+            let Some(field) = self.date_excluding_today(row)? else { return Ok((Field::Price, None)) };
+            let why =
+                format!("excludes today, and the row has no other price; add one, or use {}", ignore(field));
+            return Err((field, quoting(header.cell(row, field), &why)));
+        }
+        if sale.is_empty() {
+            return Ok((Field::Price, None));
+        }
+        if self.date_excluding_today(row)?.is_some() {
+            return Ok((Field::Price, Some("Sale prices ignored, since their dates exclude today")));
+        }
+        match (cells::price(regular), cells::price(sale)) {
+            (Ok(regular), Ok(sale)) if sale > regular && header.layout.is_shop_export() => {
+                Ok((Field::Price, Some("Sale prices ignored, since they exceed the regular price")))
+            }
+            (Ok(regular), Ok(sale)) if sale > regular => {
+                let read = flag(Field::Price, header.cell(&header.row, Field::SalePrice));
+                let why = format!("{sale} exceeds the price of {regular}; to sell at it, use {read}");
+                Err((Field::SalePrice, format!("{why}, or else use {}", ignore(Field::SalePrice))))
+            }
+            _ => Ok((Field::SalePrice, Some("Sale prices used"))),
+        }
+    }
+
+    /// The date by which the row's sale has ended or not begun, if there is one.
+    fn date_excluding_today(&self, row: &Row) -> Result<Option<Field>, Fault> {
+        let mut excluding = None;
+        for field in [Field::SaleStarts, Field::SaleEnds] {
+            let cell = self.header.cell(row, field);
+            if cell.is_empty() {
+                continue;
+            }
+            let excludes =
+                |date| if field == Field::SaleStarts { date > self.today } else { date < self.today };
+            let mut verdicts = Vec::from_iter(date::readings(cell).into_iter().map(excludes));
+            // Magento itself writes dates in its locale's order, so that is refused only where the price depends on it.
+            if self.header.layout == Layout::Magento {
+                verdicts.dedup();
+            }
+            match verdicts[..] {
+                [true] => excluding = Some(field),
+                [false] => {}
+                [] => return Err((field, quoting(cell, "not a date; write it as YYYY-MM-DD"))),
+                _ => return Err((field, quoting(cell, "an ambiguous date; write it as YYYY-MM-DD"))),
+            }
+        }
+        Ok(excluding)
+    }
+
+    /// The currency column goes first, since it can tell which dollar a `$` is.
+    fn check_currency(&mut self, row: &Row, price: Field) -> Result<(), Fault> {
+        let cell = self.header.cell(row, Field::Currency);
+        let stated = (!cell.is_empty()).then(|| currency::parse(cell)).transpose();
+        let stated = stated.map_err(|why| (Field::Currency, quoting(cell, &why)))?;
+        let signs = [
+            (Field::Currency, stated.as_deref()),
+            (price, self.header_signs[0]),
+            (price, self.header_signs[1].filter(|_| price == Field::SalePrice)),
+            (price, currency::sign(self.header.cell(row, price))),
+        ];
+        for (field, sign) in signs {
+            let Some(sign) = sign else { continue };
+            let code = currency::code(sign);
+            let first = self.currency.get_or_insert_with(|| code.to_owned());
+            if !currency::has_sign(first, sign) {
+                return Err((field, format!("{code} after {first}; use one currency")));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ImportOptions;
+    use crate::mapping::Map;
+    use crate::sheet::Sheet;
+
+    #[test]
+    fn a_sale_includes_its_last_day_and_magentos_dates_are_refused_if_their_order_decides() {
+        let rows = ["6/15/30", "6/14/30", "7/8/30", "2/3/30", "3/9/30"].map(|ends| format!("1,32,24,{ends}"));
+        let sheet = Sheet::new(&format!("product_online,price,special_price,sale_ends\n{}", rows.join("\n")));
+        let header = Header::find(&sheet, &Map::default(), &ImportOptions::default()).unwrap();
+        let mut pricing = Pricing { today: date::readings("2030-06-15")[0], ..Pricing::new(&header) };
+        let prices = header.rows_below(&sheet).map(|row| pricing.read(&row, &mut Findings::default()));
+        let [sale, regular] = [2400, 3200].map(|cents| Some(Cents(cents)));
+        assert_eq!(Vec::from_iter(prices), [sale, regular, sale, regular, None]);
+    }
+}

@@ -1,0 +1,50 @@
+//! Reads from a row's status columns whether it is on sale.
+
+use crate::cells;
+use crate::field::Field;
+use crate::findings::quoting;
+use crate::header::Header;
+use crate::mapping::ignore_flag;
+use crate::sheet::Row;
+
+// The cells' letters and digits, in lower case.
+const ON_SALE: &str = "1 true yes y on active enabled published publish public live online visible listed \
+                       unlisted available forsale onsale instock lowstock backorder onbackorder preorder \
+                       both catalog search wahr vrai verdadero";
+const SOLD_OUT: &str = "outofstock soldout";
+const WITHDRAWN: &str = "0 false no n off inactive disabled draft archived unpublished none private pending hidden \
+                         offline invisible notvisible unavailable notavailable notforsale discontinued deleted \
+                         trash sold falsch faux falso";
+
+/// Of several columns, the greatest status counts.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Status {
+    #[default]
+    OnSale,
+    /// Says what the stock is, if the row has no count.
+    SoldOut,
+    /// With the problem to report.
+    Unknown(String),
+    Withdrawn,
+}
+
+pub fn of(header: &Header, row: &Row) -> Status {
+    let status = |(at, cell): (usize, &str)| {
+        let flag = cells::integer(cell.trim_start_matches('\''));
+        let word = flag.replace(|c: char| !c.is_alphanumeric(), "").to_lowercase();
+        let is_in = |list: &str| list.split(' ').any(|known| known == word);
+        // WooCommerce's draft is -1, and Magento's disabled product 2. Elsewhere, 2 could mean anything.
+        if is_in(WITHDRAWN) || flag == "-1" || (flag == "2" && header.layout.is_shop_export()) {
+            Status::Withdrawn
+        } else if is_in(SOLD_OUT) {
+            Status::SoldOut
+        } else if is_in(ON_SALE) {
+            Status::OnSale
+        } else {
+            let ignore = ignore_flag(&header.title(at));
+            let why = format!("unclear whether this is on sale; write active or draft, or use {ignore}");
+            Status::Unknown(quoting(cell, &why))
+        }
+    };
+    header.filled_cells(row, Field::Status).map(status).max().unwrap_or_default()
+}

@@ -1,0 +1,151 @@
+//! Stops a file whose ignored columns may change what is on sale, or at which price.
+//!
+//! Only headers are judged, and generously: a false alarm costs one `--map`, and a miss sells at a wrong price.
+
+use crate::currency;
+use crate::field::{Field, Layout, normalized};
+use crate::findings::Findings;
+use crate::header::Header;
+use crate::mapping::{Map, flag, ignore_flag};
+use crate::survey::Survey;
+
+// Each list has lower-case words. A `*` stands for any letters at that end of the word.
+const PRICE: &str = "*price* pricing *preis *preise prix precio* prezzo preço preco *prijs pris cena цена \
+                     *価格* *价格* *가격*";
+const REDUCTION: &str = "*discount* sale saleprice* special specialprice* promo* offer offerprice deal \
+                         clearance rebate reduced reduction coupon off *rabat* angebot* sonderpreis aktionspreis \
+                         remise soldé descuento oferta sconto desconto korting promocja promocyjna скидк* *割引* *折扣*";
+const START: &str = "start* from begin*";
+const END: &str = "end ends ending to until till through expir*";
+const DATE: &str = "date dates period valid";
+const CURRENCY: &str = "*currenc* curr ccy währung devise moneda moeda valuta waluta валюта *通貨*";
+const ON_SALE: &str = "*status* statut estado stato статус visib* sichtbar* publish published active aktiv \
+                       actif activo enabled online live listed";
+/// In these columns, `yes` means the opposite of what it means as a status.
+const OFF_SALE: &str = "hidden hide invisible draft archived disabled inactive unpublished discontinued deleted \
+                        private";
+/// Prices that the buyer does not pay.
+const OTHER_PRICE: &str = "*compare* cost costprice purchase buying supplier wholesale einkauf* msrp rrp \
+                           map list listprice old original was";
+/// What else has a status, or is special.
+const OTHER_SUBJECT: &str = "tax attribute feature features instructions";
+/// The starts of normalized headers that shops write, and that set neither an item's price nor its status.
+const HARMLESS: &str = "visibilityincatalog publisheddate publishedat publishedyear datepublished yearpublished \
+                        mapenabled hidefromproductpage bundleprice configurablevariationprices unitpricetotal \
+                        unitpricebase unitofsale minsaleqty maxsaleqty useconfig googleshopping";
+const BARE_PRICES: [&str; 5] = ["retail", "net", "gross", "netto", "brutto"];
+
+/// What a header suggests.
+#[derive(Clone, Copy)]
+enum Suspicion {
+    /// The column could be read as this field.
+    Holds(Field),
+    /// An amount or a percentage, which must not be taken for a sale price.
+    Discount,
+    /// Marks the rows that are not on sale.
+    Withdrawal,
+}
+
+/// Reports each suspicious column that has a filled cell, and that the user has not settled.
+pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Findings) {
+    let dismissed = map.dismissed(&header.row);
+    for at in header.unknown().filter(|at| survey.is_filled(*at) && !dismissed[*at]) {
+        let Some(suspicion) = suspicion(header.row.cell(at), header.layout) else { continue };
+        let is_settled = match suspicion {
+            // Whoever names the price column has passed over the others.
+            Suspicion::Holds(Field::Price) => map.chooses(Field::Price),
+            Suspicion::Holds(field) => map.drops(field),
+            Suspicion::Discount => map.drops(Field::SalePrice),
+            Suspicion::Withdrawal => map.drops(Field::Status),
+        };
+        if !is_settled {
+            findings.report(header.row.number, header.title(at), advice(suspicion, &header.title(at)));
+        }
+    }
+}
+
+fn suspicion(title: &str, layout: Layout) -> Option<Suspicion> {
+    let name = normalized(title);
+    // A list may head its prices with no more than their kind or their currency.
+    if BARE_PRICES.contains(&name.as_str()) || currency::sign(title) == Some(&title.to_uppercase()) {
+        return Some(Suspicion::Holds(Field::Price));
+    }
+    if name.is_empty() || is_harmless(title, &name, layout) {
+        return None;
+    }
+    let words = words(title);
+    let has = |list: &str| list.split(' ').any(|pattern| words.iter().any(|word| fits(word, pattern)));
+    let may_be_date = has(REDUCTION) || (has(PRICE) && has(DATE) && !has(OTHER_PRICE));
+    Some(match () {
+        () if has(CURRENCY) => Suspicion::Holds(Field::Currency),
+        () if may_be_date && has(START) => Suspicion::Holds(Field::SaleStarts),
+        () if may_be_date && (has(END) || has(DATE)) => Suspicion::Holds(Field::SaleEnds),
+        () if has(REDUCTION) && has(PRICE) => Suspicion::Holds(Field::SalePrice),
+        () if has(PRICE) && !has(OTHER_PRICE) => Suspicion::Holds(Field::Price),
+        () if has(OTHER_SUBJECT) => return None,
+        () if name == "forsale" || name == "available" => Suspicion::Holds(Field::Status),
+        () if name == "validfrom" => Suspicion::Holds(Field::SaleStarts),
+        () if name == "validto" || name == "validuntil" => Suspicion::Holds(Field::SaleEnds),
+        () if has(REDUCTION) => Suspicion::Discount,
+        () if has(OFF_SALE) => Suspicion::Withdrawal,
+        () if has(ON_SALE) => Suspicion::Holds(Field::Status),
+        () => return None,
+    })
+}
+
+fn is_harmless(title: &str, name: &str, layout: Layout) -> bool {
+    HARMLESS.split(' ').any(|start| name.starts_with(start))
+        || match layout {
+            // The prices of other markets, and the custom data of apps.
+            Layout::Shopify => title.contains(" / ") || title.contains("metafields."),
+            Layout::WooCommerce => title.starts_with("Meta:"),
+            // A variant is on sale although it is not visible by itself.
+            Layout::Magento => name == "visibility",
+            Layout::Classic | Layout::Other => false,
+        }
+}
+
+/// The words of `Sale price`, `sale_price` or `salePrice`, in lower case.
+fn words(title: &str) -> Vec<String> {
+    let (mut spaced, mut previous) = (String::new(), ' ');
+    for c in title.chars() {
+        spaced.extend((previous.is_lowercase() && c.is_uppercase()).then_some(' '));
+        spaced.push(if c.is_alphabetic() { c } else { ' ' });
+        previous = c;
+    }
+    spaced.split_whitespace().map(str::to_lowercase).collect()
+}
+
+fn fits(word: &str, pattern: &str) -> bool {
+    let stem = pattern.trim_matches('*');
+    match (pattern.starts_with('*'), pattern.ends_with('*')) {
+        (true, true) => word.contains(stem),
+        (true, false) => word.ends_with(stem),
+        (false, true) => word.starts_with(stem),
+        (false, false) => word == stem,
+    }
+}
+
+fn advice(suspicion: Suspicion, title: &str) -> String {
+    let ignore = ignore_flag(title);
+    match suspicion {
+        Suspicion::Holds(field) => {
+            let what = match field {
+                Field::SalePrice => "a sale price",
+                Field::SaleStarts | Field::SaleEnds => "the dates of a sale",
+                Field::Currency => "the currency",
+                Field::Status => "what is on sale",
+                _ => "the price",
+            };
+            let read = flag(field, title);
+            format!("this column may state {what}; to read it, use {read}, or to dismiss it, use {ignore}")
+        }
+        Suspicion::Discount => format!(
+            "this column may state a discount, which is not applied; check that the prices are final, then use \
+             {ignore}"
+        ),
+        Suspicion::Withdrawal => {
+            format!("this column may mark rows that are not on sale; delete those rows, then use {ignore}")
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! A file sells at its right price, or is refused.
+
+use super::*;
+
+#[track_caller]
+fn sold(file: &str, map: &[&str]) -> Vec<String> {
+    summary(&valid(file, &mapped(map)))
+}
+
+#[track_caller]
+fn refusal(file: &str, options: &ImportOptions) -> String {
+    let mut import = Import::read(file.as_bytes(), options).unwrap();
+    assert!(!import.is_usable(), "{file}");
+    problems(&mut import).join("\n")
+}
+
+#[test]
+fn a_second_price_column_stops_the_file_until_it_is_mapped_or_dismissed() {
+    let file = "Name *;Price tax excluded;Unit price;Quantity\nCoffee;5.00;20.00;3";
+    let expected = "row 1, column Price tax excluded: this column may state the price; to read it, use --map \
+                    'price=Price tax excluded', or to dismiss it, use --map 'ignore=Price tax excluded'";
+    assert_eq!(refusal(file, &options(|it| it.skip_invalid = true)), expected);
+    assert_eq!(sold(file, &["price=Price tax excluded"]), ["Coffee||5.00|3"]);
+    assert_eq!(sold(file, &["ignore=Price tax excluded"]), ["Coffee||20.00|3"]);
+    assert_eq!(sold(&file.replace("5.00", ""), &[]), ["Coffee||20.00|3"]);
+}
+
+#[test]
+fn each_suspicious_header_is_refused_with_flags_that_work() {
+    for (title, cell, advice) in [
+        ("netPrice", "4", "'price="),
+        ("Start price", "4", "'price="),
+        ("EUR", "4", "'price="),
+        ("Verkaufspreis", "4", "'price="),
+        ("Member's\nprice ($)", "4", "'price=Member s price ($)'"),
+        ("Promo price", "4", "'sale_price="),
+        ("Discount %", "10", "is not applied"),
+        ("On sale (0/1)", "1", "is not applied"),
+        ("Discount from (yyyy-mm-dd)", "2001-01-31", "'sale_starts="),
+        ("Offer valid until", "2999-01-31", "'sale_ends="),
+        ("Währung", "EUR", "'currency="),
+        ("Active (0/1)", "1", "'status="),
+        ("Visibility", "both", "'status="),
+        ("Discontinued", "yes", "delete those rows"),
+    ] {
+        let file = format!("Title,Price,Qty,\"{title}\"\nMug,5,2,{cell}");
+        let why = refusal(&file, &mapped(&[]));
+        assert!(why.contains(advice), "{why}");
+        for map in why.split("--map '").skip(1).filter_map(|rest| rest.split('\'').next()) {
+            let price = if map.contains("price=") { "4.00" } else { "5.00" };
+            assert_eq!(sold(&file, &[map]), [format!("Mug||{price}|2")], "{map}");
+        }
+    }
+}
+
+#[test]
+fn harmless_headers_stop_nothing() {
+    let titles = "cost,Cost price,Wholesale price,Compare-at price,MSRP,List price,Tax status,Publisher,Offset,\
+                  Published date,Special instructions,Country,Dealer";
+    let file = format!("Title,Price,Qty,{titles}\nMug,5.00,2{}", ",7".repeat(13));
+    assert_eq!(sold(&file, &[]), ["Mug||5.00|2"]);
+}
+
+#[test]
+fn a_dismissal_must_name_a_column_once() {
+    let error = |map: &[&str]| Import::read(b"Title,Price,Qty,Deal", &mapped(map)).err().unwrap();
+    assert!(error(&["ignore=Dael"]).contains("no column is called \"Dael\""));
+    assert!(error(&["ignore="]).contains("lacks the column's header"));
+    assert!(error(&["ignore=Deal", "price=Deal"]).contains("mapped twice"));
+    assert_eq!(sold("Title,Price,Qty,Deal,Deal\nMug,5,2,a,b", &["ignore=deal"]), ["Mug||5.00|2"]);
+}
+
+#[test]
+fn a_plain_list_sells_only_what_its_status_allows() {
+    let file =
+        "name,price,qty,Status,Published\nA,5,1,Active,\nB,5,1,draft,yes\nC,5,1,,FALSE\nD,5,,Sold out,1";
+    assert_eq!(sold(file, &[]), ["A||5.00|1", "D||5.00|0"]);
+    assert_eq!(sold(&format!("{HEADER},status\nA,1,,new,5,1,draft"), &[]), [""; 0]);
+    for cell in ["2", "in review", "✗"] {
+        let file = format!("name,price,qty,Status\nA,5,1,{cell}");
+        assert!(refusal(&file, &mapped(&[])).ends_with("or use --map 'ignore=Status'"), "{cell}");
+        for map in ["ignore=Status", "status="] {
+            assert_eq!(sold(&file, &[map]), ["A||5.00|1"]);
+        }
+    }
+}
+
+#[test]
+fn the_dates_of_a_sale_count_in_any_layout_and_format() {
+    let update = options(|it| it.update = true);
+    let plain = |ends: &str| format!("SKU,Regular price,Sale price,Date sale price ends\nC-1,80,40,{ends}");
+    let shop = |ends: &str| {
+        format!("Type,Published,SKU,Regular price,Sale price,Date sale price ends\nsimple,1,C-1,80,40,{ends}")
+    };
+    for file in [plain, shop] {
+        for (ends, price) in [("2020-01-31", 80), ("31/01/2060", 40), ("1/31/20 23:59", 80), ("1.2.2060", 40)]
+        {
+            assert_eq!(summary(&valid(file(ends), &update)), [format!("|C-1|{price}.00|0")], "{ends}");
+        }
+        for (ends, why) in [("01/02/2060", "an ambiguous date"), ("soon", "not a date")] {
+            let expected = format!("row 2, column sale_ends: \"{ends}\": {why}; write it as YYYY-MM-DD");
+            assert_eq!(refusal(&file(ends), &update), expected);
+        }
+    }
+    let file = "name,price,qty,sale_price,sale_starts\nA,9,1,7,2999-01-01\nB,9,1,7,2001-01-01\nC,9,1,,soon";
+    assert_eq!(sold(file, &[]), ["A||9.00|1", "B||7.00|1", "C||9.00|1"]);
+    assert_eq!(sold(file, &["sale_price="]), ["A||9.00|1", "B||9.00|1", "C||9.00|1"]);
+}
+
+#[test]
+fn a_sale_price_that_cannot_be_right_is_refused() {
+    let update = options(|it| it.update = true);
+    for (file, why) in [
+        ("SKU,Sale price,Date sale price ends\nC-1,40,2020-01-31", "the row has no other price"),
+        ("sku,special_price\nC-1,40", "column price: the header lacks this column"),
+        ("sku,price,Sale price\nC-1,40,80", "80.00 exceeds the price of 40.00"),
+    ] {
+        assert!(refusal(file, &update).contains(why), "{file}");
+    }
+}
+
+#[test]
+fn a_currency_column_must_agree_with_itself_and_with_the_prices() {
+    let file = |one: &str, two: &str| format!("name,qty,price,Currency\nA,1,{one}\nB,1,{two}");
+    for (one, two, why) in [
+        ("5,USD", "500,JPY", "row 3, column currency: JPY after USD; use one currency"),
+        ("5,USD", "5 €,", "row 3, column price: EUR after USD; use one currency"),
+        ("5,ZAR", "5,KES", "row 3, column currency: KES after ZAR; use one currency"),
+        ("5,$", "5,money", "row 3, column currency: \"money\": not a currency code like USD"),
+    ] {
+        assert_eq!(refusal(&file(one, two), &mapped(&[])), why);
+    }
+    assert_noted(&valid(file("$5,CAD", "6,cad"), &mapped(&[])), "Prices in CAD are read as dollars");
+    assert!(refusal("name,qty,Price (zł),Sale price (EUR)\nA,1,9,2", &mapped(&[])).contains("EUR after PLN"));
+}
+
+#[test]
+fn a_cost_beside_the_price_is_no_split_price() {
+    for file in ["name,price,cost,qty\nTote,32,24,5", "name,price,shelf,qty\nTote,32,24,5"] {
+        assert_eq!(sold(file, &[]), ["Tote||32.00|5"]);
+    }
+    assert_eq!(sold("name,price,qty,Weight (g)\nTote,32,24,500", &[]), ["Tote||32.00|24"]);
+    for file in ["name,price,cost,qty,notes\nTote,32,50,24,5", "name,price,qty,cost\nTote,32,50,5,"] {
+        assert!(refusal(file, &mapped(&[])).contains("split this price"), "{file}");
+    }
+}
