@@ -80,6 +80,17 @@ async fn an_update_changes_stock_once_and_never_under_an_earlier_runs_key() {
 }
 
 #[tokio::test]
+async fn a_column_that_may_be_the_price_stops_the_import_until_it_is_mapped() {
+    let file = b"Name *;Price tax excluded;Unit price;Quantity\nCoffee;5.00;20.00;3";
+    let (code, error, writes) = import(file, &["--skip-invalid"], vec![page(&[])]).await;
+    let column = &error["error"]["problems"][0]["column"];
+    assert_eq!((code, column, writes.len()), (2, &json!("Price tax excluded"), 0));
+    let flags = ["--dry-run", "--map", "price=Price tax excluded"];
+    let (code, report, _) = import(file, &flags, vec![page(&[])]).await;
+    assert_eq!((code, &report["items"][0]["price"]), (0, &json!("5.00")));
+}
+
+#[tokio::test]
 async fn a_row_that_the_server_refuses_is_named() {
     let steps = vec![page(&[]), Step::problem(422, "invalid_field", "category 3 has another name")];
     let (code, error, _) = import(b"name,category,category_name,price,qty\nMug,3,Cups,5,1", &[], steps).await;

@@ -1,4 +1,4 @@
-//! The shell on a pseudo-terminal: prompts, completion and history.
+//! The clients on a pseudo-terminal: prompts, completion and history.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -29,12 +29,17 @@ struct Terminal {
 
 impl Terminal {
     fn buyers_shell(state: &Path, server: &str) -> Terminal {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_buyer"));
+        command.arg("shell").env_clear().env("AGORA_BUYER_SERVERS", server);
+        Terminal::running(command, state)
+    }
+
+    fn running(mut command: Command, state: &Path) -> Terminal {
         let size = Winsize { ws_row: 40, ws_col: 160, ws_xpixel: 0, ws_ypixel: 0 };
         let pty = openpty(Some(&size), None).unwrap();
         let line = || Stdio::from(pty.slave.try_clone().unwrap());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_buyer"));
-        command.arg("shell").env_clear().env("TERM", "xterm").env("XDG_STATE_HOME", state);
-        command.env("AGORA_BUYER_SERVERS", server).stdin(line()).stdout(line()).stderr(line());
+        command.env("TERM", "xterm").env("XDG_STATE_HOME", state);
+        command.stdin(line()).stdout(line()).stderr(line());
         let child = command.spawn().unwrap();
         let keyboard = File::from(pty.master);
         let (mut output, screen) = (keyboard.try_clone().unwrap(), Arc::<Mutex<Vec<u8>>>::default());
@@ -182,4 +187,30 @@ async fn an_interrupt_ends_a_call_and_not_the_shell() {
     shell.shows("buyer (not logged in)> ");
     shell.types("exit\r");
     shell.ends();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_asks_for_the_stock_that_its_file_lacks() {
+    let (server, state) = (Server::playing([Step::ok("{}")]).await, tempfile::tempdir().unwrap());
+    let file = state.path().join("items.csv");
+    std::fs::write(&file, "Title,Price\nMug,5\nJug,9\n").unwrap();
+    let asking = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_seller"));
+        command.arg("import").arg(&file).args(["--dry-run", "--server", &server.url()]).env_clear();
+        let mut terminal = Terminal::running(command, state.path());
+        terminal.shows("default quantity: ");
+        terminal
+    };
+    let mut answered = asking();
+    answered.types("many\r");
+    answered.shows("not a whole number");
+    answered.shows("default quantity: ");
+    answered.types("7\r");
+    answered.shows("Items: 2, units: 14.");
+    answered.ends();
+
+    let mut declined = asking();
+    declined.types("\r");
+    declined.shows("--default-quantity");
+    assert_eq!(declined.child.wait().unwrap().code(), Some(2));
 }

@@ -3,17 +3,19 @@
 mod apply;
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
-use agora_catalog::{Import, ImportOptions, Listings, LongNames, Offer, Update};
+use agora_catalog::{Import, ImportOptions, Listings, LongNames, Offer, Update, typed};
+use agora_proto::limits::UNITS_MAX;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::failure::CliError;
 use super::items::listed;
-use super::output::Output;
+use super::output::{Output, note};
 use super::paging::Paging;
+use super::prompt::{ask_line, until_valid};
 use super::table::printable;
 use crate::{ItemId, SellerClient};
 
@@ -32,13 +34,13 @@ pub(super) struct ImportArguments {
     /// Import the valid rows, and list the others
     #[arg(long)]
     skip_invalid: bool,
-    /// The stock of rows that give none
+    /// The stock of rows that give none, as in many shops' exports; asked for on a terminal
     #[arg(long, value_name = "N")]
     default_quantity: Option<u64>,
     /// Give your items the file's prices, texts and stock, matched by item_id or SKU
     #[arg(long)]
     update: bool,
-    /// Read a field from this column, as in price=Cost; repeatable
+    /// Read a field from this column, as in price=Cost, or dismiss one with ignore=HEADER; repeatable
     #[arg(long, value_name = "FIELD=HEADER")]
     map: Vec<String>,
     /// The file's encoding, as in windows-1250 [default: detected]
@@ -57,12 +59,29 @@ impl ImportArguments {
         options.update = self.update;
         options.map = self.map.clone();
         options.encoding = self.encoding.clone();
-        *self.import = read(&self.file)
-            .map_err(|error| error.to_string())
-            .and_then(|bytes| Import::read(&bytes, &options))
-            .map_err(|why| CliError::Local(format!("can't import {}: {why}", self.file.display())))?;
-        require_usable(&mut self.import)?;
+        let unreadable =
+            |why: String| CliError::Local(format!("can't import {}: {why}", self.file.display()));
+        let bytes = read(&self.file).map_err(|error| unreadable(error.to_string()))?;
+        let mut import = Import::read(&bytes, &options).map_err(unreadable)?;
+        if !import.is_usable()
+            && import.needs_default_quantity()
+            && self.can_ask()
+            && let Some(quantity) = ask_default_quantity()?
+        {
+            options.default_quantity = Some(quantity);
+            import = Import::read(&bytes, &options).map_err(unreadable)?;
+        }
+        require_usable(&mut import)?;
+        *self.import = import;
         Ok(self)
+    }
+
+    /// A script may inherit the keyboard, so one that captures the output is refused instead of left waiting.
+    fn can_ask(&self) -> bool {
+        self.file != Path::new("-")
+            && io::stdin().is_terminal()
+            && io::stdout().is_terminal()
+            && io::stderr().is_terminal()
     }
 
     pub async fn run(self, client: &SellerClient) -> Result<Output, CliError> {
@@ -147,6 +166,17 @@ impl Report {
         json["problem_count"] = count.into();
         Output { human: lines.join("\n"), json }
     }
+}
+
+/// `None` if the answer is empty.
+fn ask_default_quantity() -> Result<Option<u64>, CliError> {
+    let parse = |answer: &str| match answer.trim() {
+        "" => Ok(None),
+        count => typed::count(count, UNITS_MAX).map(Some).map_err(|why| format!("That is {why}.")),
+    };
+    note("Some rows give no stock. Enter the units that each of them gets, or nothing to stop.");
+    let answer = until_valid(None, "default quantity", ask_line, |answer| parse(answer).map(drop))?;
+    parse(&answer).map_err(CliError::Local)
 }
 
 fn require_usable(import: &mut Import) -> Result<(), CliError> {
