@@ -98,10 +98,11 @@ pub struct ImportProblem {
         ("default_quantity" = Option<u64>, Query, description = "The stock of rows that give none",
             minimum = 0, maximum = 1_000_000_000),
         ("encoding" = Option<String>, Query, description = "A label such as `windows-1250`, instead of detection"),
-        ("map" = Option<Vec<String>>, Query, description = "`FIELD=HEADER`: read a field from this column"),
+        ("map" = Option<Vec<String>>, Query, description = "`FIELD=HEADER`: read a field from this column. \
+            `ignore=HEADER`: dismiss a column that may state a price, a discount, a currency or a status"),
     ),
     request_body(content = String, content_type = "text/csv",
-        description = "At most 4 MiB: a price list, or a Shopify or WooCommerce export. \
+        description = "At most 4 MiB: a price list, or a Shopify, WooCommerce or Magento export. \
             The delimiter, the encoding and the header row are detected.",
         example = "name,category,keywords,condition,price,quantity\nDesk lamp,3,lamp light,new,24.90,10"),
     responses(

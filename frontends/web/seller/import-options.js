@@ -1,7 +1,7 @@
 // The import form's options, and the query of `POST /import-plan` that they make.
 
 import { box, h, hint } from "../ui/dom.js";
-import { checkbox, field, suggestions } from "../ui/form.js";
+import { checkbox, field, suggestions, textArea } from "../ui/form.js";
 import { count } from "../ui/typed.js";
 
 const ENCODINGS = [
@@ -14,18 +14,26 @@ const ENCODINGS = [
   "big5",
   "euc-kr",
 ];
+/** @type {Record<string, string>} */
 const COLUMNS = {
   title: "Title",
   price: "Price",
+  sale_price: "Sale price",
+  sale_starts: "Sale start",
+  sale_ends: "Sale end",
+  currency: "Currency",
+  status: "Status",
   quantity: "Quantity",
   category: "Category",
   sku: "SKU",
   description: "Description",
   tags: "Tags",
+  brand: "Brand",
   image_url: "Picture",
   option: "Variant option",
   item_id: "Item id",
 };
+const IGNORED = "Columns to ignore";
 /** @type {Record<string, string>} The importer's messages name the flags of the command line. */
 const FLAGS = {
   "--truncate": "“Cut names”",
@@ -59,6 +67,7 @@ export function optionFields() {
       h("summary", {}, "Choose columns"),
       hint("Enter the file's header for any column that is not recognized, or a hyphen to ignore a column."),
       box("pairs", ...columns),
+      textArea(IGNORED, "ignore", { placeholder: "One header on each line" }),
     ),
   ];
 }
@@ -74,9 +83,17 @@ export function readOptions(values) {
     const header = values[`map.${name}`].trim();
     if (header) query.append("map", `${name}=${header === "-" ? "" : header}`);
   }
+  for (const header of values.ignore.split("\n"))
+    if (header.trim()) query.append("map", `ignore=${header.trim()}`);
   return query;
 }
 
+/** @type {(name: string, header: string) => string} */
+const entry = (name, header) =>
+  `“Choose columns” and enter “${header}” under “${name === "ignore" ? IGNORED : `${COLUMNS[name]} column`}”`;
+
 /** @param {string} message */
 export const inFormTerms = (message) =>
-  message.replace(/(--[a-z-]+)( \w+=(HEADER)?)?/g, (whole, flag) => FLAGS[flag] ?? whole);
+  message.replace(/--map '(\w+)=([^']*)'|(--[a-z-]+)( \w+=(HEADER)?)?/g, (whole, name, header, flag) =>
+    name ? entry(name, header) : (FLAGS[flag] ?? whole),
+  );

@@ -47,7 +47,7 @@ export async function importer() {
     h(
       "p",
       {},
-      "Product exports of Shopify and WooCommerce import as they are. Each variant becomes an item.",
+      "Product exports of Shopify, WooCommerce and Magento import as they are, though many need a default quantity. Each variant becomes an item.",
     ),
     h("p", {}, "A spreadsheet of your own can look like this:"),
     h("pre", {}, EXAMPLE),
