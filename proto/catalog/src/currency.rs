@@ -15,6 +15,7 @@ const CURRENCIES: &[&[&str]] = &[
     &["CAD", "CA$", "C$", "$"],
     &["CNY", "RMB", "元", "¥"],
     &["CZK", "KČ"],
+    &["HKD", "HK$", "$"],
     &["HUF", "FT"],
     &["ILS", "₪"],
     &["KRW", "₩", "원"],
@@ -23,6 +24,7 @@ const CURRENCIES: &[&[&str]] = &[
     &["PLN", "ZŁ"],
     &["RON", "LEI"],
     &["RUB", "₽", "РУБ", "Р"],
+    &["SGD", "S$", "$"],
     &["THB", "฿"],
     &["TRY", "₺", "TL"],
     &["UAH", "₴", "ГРН"],
@@ -34,11 +36,48 @@ const CURRENCIES: &[&[&str]] = &[
     &["SEK", "KR"],
 ];
 
+/// Further currencies that are written with `$`. Only a currency column can name them.
+const DOLLARS: &str =
+    "ARS BBD BMD BND BRL BSD BZD CLP COP CUP DOP FJD GYD JMD KYD LRD MOP NAD SBD SRD TTD TWD UYU XCD";
+/// Signs and codes, each with its names in the singular and without spaces.
+const NAMES: [(&str, &str); 24] = [
+    ("$", "dollar"),
+    ("USD", "usdollar unitedstatesdollar americandollar"),
+    ("EUR", "euro"),
+    ("GBP", "pound britishpound poundsterling poundssterling sterling"),
+    ("CHF", "swissfranc"),
+    ("JPY", "yen japaneseyen"),
+    ("INR", "rupee indianrupee"),
+    ("AUD", "australiandollar"),
+    ("BRL", "real brazilianreal"),
+    ("CAD", "canadiandollar"),
+    ("CNY", "yuan chineseyuan renminbi"),
+    ("CZK", "czechkoruna"),
+    ("HKD", "hongkongdollar"),
+    ("HUF", "forint hungarianforint"),
+    ("KRW", "won koreanwon southkoreanwon"),
+    ("MXN", "mexicanpeso"),
+    ("NZD", "newzealanddollar"),
+    ("PLN", "zloty złoty polishzloty"),
+    ("RUB", "ruble rouble russianruble"),
+    ("SGD", "singaporedollar"),
+    ("TRY", "turkishlira"),
+    ("DKK", "danishkrone"),
+    ("NOK", "norwegiankrone"),
+    ("SEK", "swedishkrona"),
+];
+/// After these words, `ft` is a foot and no forint.
+const BEFORE_FEET: [&str; 8] = ["PER", "SQ", "SQUARE", "CU", "CUBIC", "LIN", "LINEAR", "BOARD"];
+
 /// The first code or sign in a price or a header. It must be a word of its own, or `Country` would name the lira.
 pub fn sign(text: &str) -> Option<&'static str> {
-    let text = ascii_digits(text).to_uppercase();
+    let text = ascii_digits(text).to_uppercase().replace('/', " PER ");
+    let mut previous = "";
     let words = text.split(|c: char| c.is_whitespace() || (c.is_ascii() && !c.is_alphabetic() && c != '$'));
     words.filter(|word| !word.is_empty()).find_map(|word| {
+        if BEFORE_FEET.contains(&std::mem::replace(&mut previous, word)) && word == "FT" {
+            return None;
+        }
         let word = word.rsplit_once("PRICE").map_or(word, |(_, rest)| rest);
         CURRENCIES.iter().copied().flatten().copied().find(|sign| *sign == word)
     })
@@ -51,11 +90,18 @@ pub fn code(sign: &str) -> &str {
 
 /// Whether an amount in the currency `code` may be written with this sign.
 pub fn has_sign(code: &str, sign: &str) -> bool {
-    code == sign || CURRENCIES.iter().any(|signs| signs[0] == code && signs.contains(&sign))
+    code == sign
+        || (sign == "$" && DOLLARS.split(' ').any(|dollar| dollar == code))
+        || CURRENCIES.iter().any(|signs| signs[0] == code && signs.contains(&sign))
 }
 
 /// Parses the cell of a currency column into a sign or a code, which need not be one that we know.
 pub fn parse(cell: &str) -> Result<String, String> {
+    let letters = cell.replace(|c: char| !c.is_alphabetic(), "").to_lowercase();
+    let name = letters.strip_suffix('s').unwrap_or(&letters);
+    if let Some((sign, _)) = NAMES.iter().find(|(_, names)| names.split(' ').any(|known| known == name)) {
+        return Ok((*sign).to_owned());
+    }
     if cell.len() == 3 && cell.bytes().all(|byte| byte.is_ascii_alphabetic()) {
         return Ok(cell.to_ascii_uppercase());
     }

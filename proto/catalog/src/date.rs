@@ -6,7 +6,7 @@ use crate::typed::ascii_digits;
 
 const BYTES_MAX: usize = 64;
 const MONTHS: &str = "january february march april may june july august september october november december";
-/// As in POSIX, a two-digit year from this one on is in the 20th century.
+/// A two-digit year from this one on may be in either century: POSIX reads 1999 where a shop means 2099.
 const PIVOT_YEAR: u16 = 69;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,16 +23,10 @@ impl Date {
         readings(&now.to_string()).pop().unwrap_or_default()
     }
 
-    fn new(year: &str, month: &str, day: &str) -> Option<Date> {
-        let year = match (year.len(), year.parse().ok()?) {
-            (2, year) if year < PIVOT_YEAR => 2000 + year,
-            (2, year) => 1900 + year,
-            (4, year) => year,
-            _ => return None,
-        };
+    fn new(year: u16, month: &str, day: &str) -> Option<Date> {
         let (month, day) = (month.parse().ok().or_else(|| month_named(month))?, day.parse().ok()?);
         let days = match month {
-            2 => 28 + u16::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)),
+            2 => 28 + u16::from(year.is_multiple_of(if year.is_multiple_of(100) { 400 } else { 4 })),
             4 | 6 | 9 | 11 => 30,
             1..=12 => 31,
             _ => return None,
@@ -61,10 +55,21 @@ pub fn readings(cell: &str) -> Vec<Date> {
         [one, two, year] => vec![[year, two, one], [year, one, two]],
         _ => Vec::new(),
     };
-    let mut dates = Vec::from_iter(orders.into_iter().filter_map(|[y, m, d]| Date::new(y, m, d)));
+    let dates =
+        |[y, m, d]: [&str; 3]| Vec::from_iter(years(y).into_iter().filter_map(|y| Date::new(y, m, d)));
+    let mut dates = Vec::from_iter(orders.into_iter().flat_map(dates));
     dates.sort();
     dates.dedup();
     dates
+}
+
+fn years(digits: &str) -> Vec<u16> {
+    match (digits.len(), digits.parse()) {
+        (2, Ok(year)) if year < PIVOT_YEAR => vec![2000 + year],
+        (2, Ok(year)) => vec![1900 + year, 2000 + year],
+        (4, Ok(year)) => vec![year],
+        _ => Vec::new(),
+    }
 }
 
 /// The number of an English month, whose name may be cut to three letters.
@@ -99,17 +104,23 @@ mod tests {
                 format!("{year}/{month}/{day}"),
                 format!("{year}{month:02}{day:02}"),
                 format!("{year}年{month}月{day}日"),
-                format!("{day:02}.{month:02}.{short:02}"),
-                format!("{day}-{name:.3}-{short:02}"),
                 format!("{name} {day}, {year}"),
             ] {
                 assert_eq!(readings(&format!("{text}{time}")), [date], "{text}{time}");
             }
-            for text in [format!("{day:02}/{month:02}/{year}"), format!("{month}/{day}/{short:02}")] {
+            let mut centuries = vec![date];
+            centuries.extend((year < 2000).then_some(Date { year: year + 100, ..date }));
+            for text in [format!("{day:02}.{month:02}.{short:02}"), format!("{day}-{name:.3}-{short:02}")] {
+                assert_eq!(readings(&format!("{text}{time}")), centuries, "{text}{time}");
+            }
+            for (text, years) in [
+                (format!("{day:02}/{month:02}/{year}"), 1),
+                (format!("{month}/{day}/{short:02}"), centuries.len()),
+            ] {
                 let found = readings(&format!("{text}{time}"));
                 let is_ambiguous = day <= 12 && day != month;
                 assert!(
-                    found.contains(&date) && found.len() == 1 + usize::from(is_ambiguous),
+                    found.contains(&date) && found.len() == years * (1 + usize::from(is_ambiguous)),
                     "{text}{time}"
                 );
             }

@@ -233,9 +233,7 @@ fn layout_of(names: &[String], columns: &[Option<Field>], options: &ImportOption
     } else if has_any(&["type"]) && has_any(&["regularprice"]) && has_any(&["parent", "published", "instock"])
     {
         Layout::WooCommerce
-    } else if has_any(&["productonline", "attributesetcode", "storeviewcode", "configurablevariations"])
-        || (has_any(&["producttype"]) && has_any(&["specialprice"]) && has_any(&["sku"]))
-    {
+    } else if has_any(&["productonline", "attributesetcode", "storeviewcode", "configurablevariations"]) {
         Layout::Magento
     } else if options.update && has_any(&["itemid"]) {
         // Our export, with some columns deleted.

@@ -15,7 +15,7 @@ use crate::rows::{RowReader, is_well_formed};
 use crate::sheet::Sheet;
 use crate::survey::Survey;
 use crate::{
-    ItemDetails, Listings, NewItem, Offer, Problem, Update, encoding, split_prices, suspects, update,
+    ItemDetails, Listings, NewItem, Offer, Problem, Update, encoding, magento, split_prices, suspects, update,
 };
 
 /// What to do about a name that is too long.
@@ -95,6 +95,10 @@ impl Import {
         survey.has_named_categories &= options.scope == Scope::AllFields;
         if survey.has_named_categories && header.layout == Layout::Classic {
             header = header.with_layout(Layout::Other, &map, options);
+        }
+        if header.layout == Layout::Other && magento::has_product_types(&sheet, &header) {
+            header = header.with_layout(Layout::Magento, &map, options);
+            survey = Survey::take(&sheet, &header)?;
         }
         let mut import = Import {
             ignored_columns: survey.ignored(&header),

@@ -13,7 +13,7 @@ use crate::field::Field;
 use crate::findings::Findings;
 use crate::item::{Hash, NewItem, identity};
 use crate::sku::FragileSkus;
-use crate::{ItemDetails, Offer, html};
+use crate::{ItemDetails, Offer, html, naming};
 
 /// A seller's listed items, each as the hashes by which offers can match it.
 #[derive(Default)]
@@ -100,6 +100,9 @@ impl Listings {
         let title = Some(&details.title).filter(|title| !title.is_empty() && **title != item.name);
         // The title may have been listed with a reference such as `&trade;`, which a row's title no longer has.
         let decoded = Some(html::decoded(&details.title)).filter(|decoded| *decoded != details.title);
+        // Options that were spelled with a reference only once may have been appended a second time.
+        let decoded =
+            decoded.map(|title| naming::without_repeated_options(&title).unwrap_or(&title).to_owned());
         let labels = Vec::from_iter([&item.name].into_iter().chain(title).chain(&decoded));
         self.fragile_skus.insert(id, &details.sku, &labels);
         for label in labels {
@@ -113,6 +116,8 @@ impl Listings {
                 .into_iter()
                 .filter_map(|rule| Some((rule, by_sku(rule, &details)?))),
         );
+        let decoded = decoded.and_then(|title| by_sku(Rule::SkuAndTitle, &ItemDetails { title, ..details }));
+        keys.extend(decoded.map(|key| (Rule::SkuAndTitle, key)));
         keys.shrink_to_fit();
         self.keys.insert(id, keys);
     }

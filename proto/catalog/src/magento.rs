@@ -2,12 +2,34 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::field::{Field, Layout};
+use crate::field::{Field, Layout, normalized};
 use crate::header::Header;
 use crate::sheet::{Row, Sheet};
 use crate::status::{self, Status};
 
 const PARENTS: [&str; 3] = ["configurable", "grouped", "bundle"];
+
+const OTHER_KINDS: [&str; 4] = ["simple", "virtual", "downloadable", "giftcard"];
+
+/// Whether a file without Magento's telltale headers has its product types. Other lists have categories there.
+pub fn has_product_types(sheet: &Sheet, header: &Header) -> bool {
+    let Some(at) = header.row.cells().position(|title| normalized(title) == "producttype") else {
+        return false;
+    };
+    let (mut known, mut unknown, mut is_telling) = (0_usize, 0, false);
+    for row in header.rows_below(sheet) {
+        match row.cell(at).to_lowercase().as_str() {
+            "" => {}
+            kind if PARENTS.contains(&kind) || OTHER_KINDS.contains(&kind) => {
+                known += 1;
+                // The other types are plausible categories too.
+                is_telling |= kind == "simple" || kind == "configurable";
+            }
+            _ => unknown += 1,
+        }
+    }
+    is_telling && known > unknown
+}
 
 /// What only other rows tell about a row. It is empty for other layouts.
 #[derive(Default)]

@@ -98,6 +98,7 @@ impl<'a> Merger<'a> {
                     (same.details, same.own_tags) = (offer.details, offer.own_tags);
                 }
             }
+            same.is_branded |= offer.is_branded;
             self.merged += 1;
             if first.ignored_cells != ignored_cells {
                 self.differing_count += 1;

@@ -24,6 +24,11 @@ pub fn without_options<'a>(title: &'a str, options: &str) -> &'a str {
     title.strip_suffix(options).and_then(|rest| rest.strip_suffix(SEPARATOR)).unwrap_or(title)
 }
 
+/// `Tee - Red` for `Tee - Red - Red`.
+pub fn without_repeated_options(title: &str) -> Option<&str> {
+    title.rsplit_once(SEPARATOR).filter(|(rest, options)| rest.ends_with(options)).map(|(rest, _)| rest)
+}
+
 /// The first words that can be keywords.
 pub fn keywords<'a>(texts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut keywords: Vec<String> = Vec::new();

@@ -29,6 +29,8 @@ pub struct Offer {
     pub(crate) given: Fields,
     /// How many tags precede those that a brand column adds.
     pub(crate) own_tags: usize,
+    /// Whether the row has a brand, which may be among its own tags.
+    pub(crate) is_branded: bool,
     /// Whether the category's name comes from [`Field::SpareCategory`].
     pub(crate) has_spare_category: bool,
 }
@@ -45,6 +47,7 @@ impl Offer {
             id: None,
             given,
             own_tags: 0,
+            is_branded: false,
             has_spare_category: false,
         }
     }
@@ -77,11 +80,11 @@ impl Offer {
 
     /// Whether each detail that `other` has is the same here. The marketplace may then merge the two.
     pub(crate) fn covers(&self, other: &Offer) -> bool {
-        let covers = |own: &[String], other: &[String]| other.is_empty() || own == other;
         let ((tags, brands), (other_tags, other_brands)) = (self.tags(), other.tags());
         self.details.covers(&other.details)
             && (self.details.tags == other.details.tags
-                || (covers(tags, other_tags) && covers(brands, other_brands)))
+                || ((other_tags.is_empty() || tags == other_tags)
+                    && (!other.is_branded || (self.is_branded && brands == other_brands))))
     }
 
     /// The offer as it is without a spare category, if it has one.
@@ -94,8 +97,8 @@ impl Offer {
 
     /// The offer as it is without brands and without a spare category, if it has brands.
     pub(crate) fn unbranded(&self) -> Option<Offer> {
-        let is_branded = self.own_tags < self.details.tags.len();
-        let mut offer = is_branded.then(|| self.uncategorized().unwrap_or_else(|| self.clone()))?;
+        let adds_tags = self.own_tags < self.details.tags.len();
+        let mut offer = adds_tags.then(|| self.uncategorized().unwrap_or_else(|| self.clone()))?;
         offer.details.tags.truncate(self.own_tags);
         Some(offer)
     }

@@ -39,6 +39,7 @@ pub struct Products<'a> {
     parents: HashMap<String, Rc<Product>>,
     /// Elsewhere, variants follow their product.
     previous: Option<Product>,
+    previous_statuses: Vec<(usize, Status)>,
 }
 
 impl<'a> Products<'a> {
@@ -48,7 +49,13 @@ impl<'a> Products<'a> {
         has_named_categories: bool,
         findings: &mut Findings,
     ) -> Self {
-        let mut products = Products { header, has_named_categories, parents: HashMap::new(), previous: None };
+        let mut products = Products {
+            header,
+            has_named_categories,
+            parents: HashMap::new(),
+            previous: None,
+            previous_statuses: Vec::new(),
+        };
         let has_parents = matches!(header.layout, Layout::Shopify | Layout::WooCommerce);
         for row in header.rows_below(sheet).take_while(|_| has_parents) {
             let cell = |field| header.cell(&row, field);
@@ -95,12 +102,17 @@ impl<'a> Products<'a> {
                 if header.layout == Layout::Shopify {
                     own.details.image_url.clear();
                 }
-                own.or(parent)
+                let mut variant = own.or(parent);
+                if header.layout == Layout::Other {
+                    variant.status = status::of_variant(header, row, &self.previous_statuses);
+                }
+                variant
             }
             None => self.own(row, findings),
         };
         if header.layout == Layout::Other && !is_untitled {
             self.previous = Some(product.clone());
+            self.previous_statuses = status::by_column(header, row);
         }
         if let Some(url) = self.image(row, Field::VariantImage, findings) {
             product.details.image_url = url;

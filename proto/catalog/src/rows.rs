@@ -15,7 +15,7 @@ use crate::sheet::{Row, Sheet};
 use crate::status::Status;
 use crate::survey::Survey;
 use crate::{
-    Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, currency, naming, typed,
+    Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, currency, html, naming, typed,
 };
 
 const TOTALS: [&str; 8] = ["total", "totals", "subtotal", "grandtotal", "sum", "summe", "gesamt", "totale"];
@@ -68,7 +68,11 @@ impl<'a> RowReader<'a> {
         let header = self.header;
         let cell = |field| header.cell(row, field);
         let are_empty = |fields: &[Field]| fields.iter().all(|field| cell(*field).is_empty());
-        let kind = cell(Field::Kind).to_lowercase();
+        let kind = if header.layout == Layout::WooCommerce {
+            cell(Field::Kind).to_lowercase()
+        } else {
+            String::new()
+        };
         if self.is_totals(row) {
             Some("Totals left out")
         } else if self.is_units(row) {
@@ -159,7 +163,18 @@ impl<'a> RowReader<'a> {
             quantity: quantity?,
         };
         let (row, has_named_category) = (row.number, category.is_none());
-        let offer = Offer { row, item, details, has_named_category, id, given, own_tags, has_spare_category };
+        let is_branded = !brands.is_empty();
+        let offer = Offer {
+            row,
+            item,
+            details,
+            has_named_category,
+            id,
+            given,
+            own_tags,
+            is_branded,
+            has_spare_category,
+        };
         (self.findings.problem_count == problems).then_some((offer, full_name))
     }
 
@@ -205,11 +220,13 @@ impl<'a> RowReader<'a> {
         let kind = self.header.cell(row, Field::Kind).to_lowercase();
         // A simple product's attributes describe it, and are no choice.
         let is_variant = self.header.layout != Layout::WooCommerce || kind.contains("variation");
-        let options = self
-            .header
-            .options(row)
-            .filter(|option| is_variant && !["Default Title", title].contains(option));
-        let options = options.take(cells::LIST_MAX).map(|option| option.strip_prefix('\'').unwrap_or(option));
+        let is_literal = self.header.layout == Layout::Classic;
+        let options = self.header.options(row).filter(|_| is_variant);
+        let options =
+            options.map(|option| if is_literal { option.to_owned() } else { html::decoded(option) });
+        let options = options.filter(|option| option != "Default Title" && option != title);
+        let options = Vec::from_iter(options.take(cells::LIST_MAX));
+        let options = options.iter().map(|option| option.strip_prefix('\'').unwrap_or(option));
         cells::line(&Vec::from_iter(options).join(", ").replace("\\,", ","))
     }
 

@@ -29,6 +29,18 @@ pub enum Status {
 }
 
 pub fn of(header: &Header, row: &Row) -> Status {
+    by_column(header, row).into_iter().map(|(_, status)| status).max().unwrap_or_default()
+}
+
+/// In a plain list, a variant inherits only the columns that it leaves empty. Its stock is always its own.
+pub fn of_variant(header: &Header, row: &Row, product: &[(usize, Status)]) -> Status {
+    let inherited =
+        product.iter().filter(|(at, status)| row.cell(*at).is_empty() && *status != Status::SoldOut);
+    inherited.map(|(_, status)| status.clone()).fold(of(header, row), Status::max)
+}
+
+/// What each filled status cell says, with its position.
+pub fn by_column(header: &Header, row: &Row) -> Vec<(usize, Status)> {
     let status = |(at, cell): (usize, &str)| {
         let flag = cells::integer(cell.trim_start_matches('\''));
         let word = flag.replace(|c: char| !c.is_alphanumeric(), "").to_lowercase();
@@ -46,5 +58,5 @@ pub fn of(header: &Header, row: &Row) -> Status {
             Status::Unknown(quoting(cell, &why))
         }
     };
-    header.filled_cells(row, Field::Status).map(status).max().unwrap_or_default()
+    header.filled_cells(row, Field::Status).map(|cell| (cell.0, status(cell))).collect()
 }

@@ -12,11 +12,20 @@ use crate::survey::Survey;
 // Each list has lower-case words. A `*` stands for any letters at that end of the word.
 const PRICE: &str = "*price* pricing *preis *preise prix precio* prezzo preço preco *prijs pris cena цена \
                      *価格* *价格* *가격*";
-const REDUCTION: &str = "*discount* sale saleprice* special specialprice* promo* offer offerprice deal \
+const REDUCTION: &str = "*discount* sale saleprice* specialprice* savings promo* offer offerprice deal \
                          clearance rebate reduced reduction coupon off *rabat* angebot* sonderpreis aktionspreis \
                          remise soldé descuento oferta sconto desconto korting promocja promocyjna скидк* *割引* *折扣*";
-const START: &str = "start* from begin*";
-const END: &str = "end ends ending to until till through expir*";
+/// These words are reductions too, unless the header has one of [`NO_REDUCTION`].
+const MAYBE_REDUCTION: &str = "special disc markdown*";
+const NO_REDUCTION: &str =
+    "attribute feature features instructions description body text brake* count number size";
+const START: &str = "start* from fromdate datefrom validfrom begin* since effective ab von desde début";
+const END: &str = "end ends ending ended enddate dateend to todate dateto validto *until till til *through thru \
+                   expir* deadline bis ende hasta";
+/// What else starts or ends.
+const NO_SALE: &str = "ship* order download design new news";
+/// Beside a sale price, these whole headers are its dates.
+const BARE_DATES: &str = "date dates period valid validity duration lastday";
 const DATE: &str = "date dates period valid";
 const CURRENCY: &str = "*currenc* curr ccy währung devise moneda moeda valuta waluta валюта *通貨*";
 const ON_SALE: &str = "*status* statut estado stato статус visib* sichtbar* publish published active aktiv \
@@ -27,8 +36,13 @@ const OFF_SALE: &str = "hidden hide invisible draft archived disabled inactive u
 /// Prices that the buyer does not pay.
 const OTHER_PRICE: &str = "*compare* cost costprice purchase buying supplier wholesale einkauf* msrp rrp \
                            map list listprice old original was";
-/// What else has a status, or is special.
+/// What else has a status.
 const OTHER_SUBJECT: &str = "tax attribute feature features instructions";
+/// Whole headers without their [`FILLERS`]. As single words they say too little, as in `Available sizes`.
+const AVAILABLE: &str = "available availability forsale availableforsale instock sellable salable saleable \
+                         purchasable orderable";
+const UNAVAILABLE: &str = "unavailable notavailable notforsale outofstock soldout";
+const FILLERS: [&str; 8] = ["is", "product", "item", "currently", "yes", "no", "y", "n"];
 /// The starts of normalized headers that shops write, and that set neither an item's price nor its status.
 const HARMLESS: &str = "visibilityincatalog publisheddate publishedat publishedyear datepublished yearpublished \
                         mapenabled hidefromproductpage bundleprice configurablevariationprices unitpricetotal \
@@ -49,8 +63,12 @@ enum Suspicion {
 /// Reports each suspicious column that has a filled cell, and that the user has not settled.
 pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Findings) {
     let dismissed = map.dismissed(&header.row);
+    let is_filled = |field| header.position(field).is_some_and(|at| survey.is_filled(at));
+    // A file's only price may be a sale price too.
+    let has_sale =
+        is_filled(Field::SalePrice) || is_reduction(&words(header.cell(&header.row, Field::Price)));
     for at in header.unknown().filter(|at| survey.is_filled(*at) && !dismissed[*at]) {
-        let Some(suspicion) = suspicion(header.row.cell(at), header.layout) else { continue };
+        let Some(suspicion) = suspicion(header.row.cell(at), header.layout, has_sale) else { continue };
         let is_settled = match suspicion {
             // Whoever names the price column has passed over the others.
             Suspicion::Holds(Field::Price) => map.chooses(Field::Price),
@@ -64,7 +82,7 @@ pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Finding
     }
 }
 
-fn suspicion(title: &str, layout: Layout) -> Option<Suspicion> {
+fn suspicion(title: &str, layout: Layout, has_sale: bool) -> Option<Suspicion> {
     let name = normalized(title);
     // A list may head its prices with no more than their kind or their currency.
     if BARE_PRICES.contains(&name.as_str()) || currency::sign(title) == Some(&title.to_uppercase()) {
@@ -74,23 +92,38 @@ fn suspicion(title: &str, layout: Layout) -> Option<Suspicion> {
         return None;
     }
     let words = words(title);
-    let has = |list: &str| list.split(' ').any(|pattern| words.iter().any(|word| fits(word, pattern)));
-    let may_be_date = has(REDUCTION) || (has(PRICE) && has(DATE) && !has(OTHER_PRICE));
+    let has = |list: &str| has_any(&words, list);
+    let core = String::from_iter(words.iter().map(String::as_str).filter(|word| !FILLERS.contains(word)));
+    let is = |list: &str| list.split(' ').any(|known| known == core);
+    let is_reduction = is_reduction(&words);
+    // Beside a sale price, a start or an end need not say what it belongs to.
+    let may_limit_sale = has_sale && !has(PRICE) && !has(NO_SALE) && (has(START) || has(END));
+    let may_be_date = is_reduction || may_limit_sale || (has(PRICE) && has(DATE) && !has(OTHER_PRICE));
     Some(match () {
         () if has(CURRENCY) => Suspicion::Holds(Field::Currency),
         () if may_be_date && has(START) => Suspicion::Holds(Field::SaleStarts),
         () if may_be_date && (has(END) || has(DATE)) => Suspicion::Holds(Field::SaleEnds),
-        () if has(REDUCTION) && has(PRICE) => Suspicion::Holds(Field::SalePrice),
+        () if has_sale && is(BARE_DATES) => Suspicion::Holds(Field::SaleEnds),
+        () if is_reduction && has(PRICE) => Suspicion::Holds(Field::SalePrice),
         () if has(PRICE) && !has(OTHER_PRICE) => Suspicion::Holds(Field::Price),
-        () if has(OTHER_SUBJECT) => return None,
-        () if name == "forsale" || name == "available" => Suspicion::Holds(Field::Status),
+        () if is(AVAILABLE) => Suspicion::Holds(Field::Status),
+        () if is(UNAVAILABLE) => Suspicion::Withdrawal,
         () if name == "validfrom" => Suspicion::Holds(Field::SaleStarts),
         () if name == "validto" || name == "validuntil" => Suspicion::Holds(Field::SaleEnds),
-        () if has(REDUCTION) => Suspicion::Discount,
+        () if is_reduction => Suspicion::Discount,
+        () if has(OTHER_SUBJECT) => return None,
         () if has(OFF_SALE) => Suspicion::Withdrawal,
         () if has(ON_SALE) => Suspicion::Holds(Field::Status),
         () => return None,
     })
+}
+
+fn is_reduction(words: &[String]) -> bool {
+    has_any(words, REDUCTION) || (has_any(words, MAYBE_REDUCTION) && !has_any(words, NO_REDUCTION))
+}
+
+fn has_any(words: &[String], list: &str) -> bool {
+    list.split(' ').any(|pattern| words.iter().any(|word| fits(word, pattern)))
 }
 
 fn is_harmless(title: &str, name: &str, layout: Layout) -> bool {

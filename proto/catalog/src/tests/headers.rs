@@ -114,3 +114,23 @@ fn magentos_parents_store_views_and_disabled_products_are_no_items() {
         assert_noted(&import, note);
     }
 }
+
+#[test]
+fn product_types_tell_a_short_magento_file_from_a_plain_list() {
+    let file = |one: &str, two: &str| {
+        format!("sku,name,price,special_price,qty,product_type\nA,Tote,32,,4,{one}\nC,Drive,90,,4,{two}")
+    };
+    for category in ["External drives", "Variable speed", "Bundle"] {
+        let import = valid(file("Bags", category), &mapped(&[]));
+        assert_eq!(summary(&import), ["Tote|A|32.00|4", "Drive|C|90.00|4"]);
+        assert_eq!(import.offers[1].details.category_name, category);
+    }
+    let magento = file("simple", "configurable");
+    for file in [magento.replace("special_price", "weight"), magento] {
+        assert_eq!(summary(&valid(file, &mapped(&[]))), ["Tote|A|32.00|4"]);
+    }
+    assert_eq!(
+        read("name,price,qty,product_online,product_type\nDrive,90,4,1,External drives").offers.len(),
+        1
+    );
+}

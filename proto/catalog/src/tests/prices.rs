@@ -144,3 +144,99 @@ fn a_cost_beside_the_price_is_no_split_price() {
         assert!(refusal(file, &mapped(&[])).contains("split this price"), "{file}");
     }
 }
+
+#[test]
+fn a_split_price_is_refused_whatever_column_takes_its_quantity() {
+    for (title, one, two) in [
+        ("cost", "", ""),
+        ("weight", "", ""),
+        ("Stock location", "A1", "B2"),
+        ("status", "active", ""),
+        ("Sale price", "", ""),
+    ] {
+        let lone = format!("name,price,qty,{title}\nTV,1,299,1");
+        let file = format!("{lone}\nCap,12.50,3,{one}\nBag,9.99,2,{two}");
+        for file in [file.replace("1,299", "24,90"), file, lone] {
+            assert!(refusal(&file, &mapped(&[])).starts_with("row 2, column price: a comma"), "{file}");
+        }
+    }
+    let file = "name,price,cost,qty,notes\nTote,32,50,24,5\nCap,12,10,3,\nBag,40,25,2,";
+    assert!(refusal(file, &mapped(&[])).starts_with("row 2, column price: a comma"));
+}
+
+#[test]
+fn a_code_after_a_column_of_numbers_is_no_split_price() {
+    let file = "name,price,cost,qty,barcode\nTote,32,24,5,4006381333931\nCap,12,10,3,\nBag,40,25,2,";
+    assert_eq!(sold(file, &[]), ["Tote||32.00|5", "Cap||12.00|3", "Bag||40.00|2"]);
+    let file = "name,price,cost,qty,sku\nTote,32,24,5,1001\nCap,12,10,3,C-1\nBag,40,25,2,B-1";
+    assert_eq!(sold(file, &[]), ["Tote|1001|32.00|5", "Cap|C-1|12.00|3", "Bag|B-1|40.00|2"]);
+    assert_eq!(sold("name,price,qty,status\nA,5,10,1\nB,6,20,1", &[]), ["A||5.00|10", "B||6.00|20"]);
+}
+
+#[test]
+fn a_start_or_an_end_beside_a_sale_price_stops_the_file() {
+    let ends =
+        ["End date", "enddate", "Ends", "Until", "Expires", "Valid through", "Valid till", "To", "Date"];
+    let ends = ends.map(|title| (title, "sale_ends", "2020-01-31"));
+    let starts = ["Start date", "From"].map(|title| (title, "sale_starts", "2999-01-31"));
+    for (title, field, date) in ends.into_iter().chain(starts) {
+        let (file, map) =
+            (format!("name,qty,price,Sale price,{title}\nA,1,80,40,{date}"), format!("{field}={title}"));
+        assert!(refusal(&file, &mapped(&[])).contains(&map), "{title}");
+        assert_eq!(sold(&file, &[&map]), ["A||80.00|1"]);
+        assert_eq!(sold(&file.replace(",40,", ",,"), &[]), ["A||80.00|1"]);
+        assert!(refusal(&format!("name,qty,Sale price,{title}\nA,1,40,{date}"), &mapped(&[])).contains(&map));
+    }
+    assert_eq!(
+        sold("name,qty,price,Sale price,Ships from,Date added\nA,1,80,40,Oslo,2020", &[]),
+        ["A||40.00|1"]
+    );
+}
+
+#[test]
+fn discounts_and_availability_stop_the_file_in_other_words_too() {
+    let file = |title: &str| format!("name,price,qty,{title}\nA,5,1,no");
+    for title in ["Discount (incl. tax)", "Discount excl. tax", "Sale incl. tax", "Disc %", "Markdown"] {
+        assert!(refusal(&file(title), &mapped(&[])).contains("may state a discount"), "{title}");
+    }
+    for title in ["Is available", "In stock", "is_in_stock", "For sale (Y/N)"] {
+        let map = format!("status={title}");
+        assert!(refusal(&file(title), &mapped(&[])).contains(&map), "{title}");
+        assert_eq!(sold(&file(title), &[&map]), [""; 0]);
+    }
+    assert!(refusal(&file("Sold out"), &mapped(&[])).contains("delete those rows"));
+    for title in ["Disc brakes", "Body (Markdown)", "Available sizes", "Special features"] {
+        assert_eq!(sold(&file(title), &[]), ["A||5.00|1"]);
+    }
+}
+
+#[test]
+fn a_year_that_may_be_in_either_century_is_refused() {
+    let file = "product_online,name,qty,price,special_price,special_price_to_date\n1,A,1,32,24,12/31/99";
+    assert!(refusal(file, &mapped(&[])).contains("an ambiguous date"));
+    assert_eq!(sold(&file.replace("/99", "/2099"), &[]), ["A||24.00|1"]);
+}
+
+#[test]
+fn one_currency_may_be_written_in_several_ways() {
+    let file = |cells: &str| format!("name,qty,price,Currency\nA,1,{cells}");
+    for cells in ["$5,SGD", "$5,HKD", "$5,TWD", "S$5,SGD", "5 €,Euro", "$5,US Dollar", "5,euros", "¥5,Yen"]
+    {
+        assert_eq!(sold(&file(cells), &[]), ["A||5.00|1"], "{cells}");
+    }
+    for cells in ["$5,Euro", "$5,ZAR", "5,SGD\nB,1,5,HKD", "5,US Dollar\nB,1,5,Canadian Dollar"] {
+        assert!(refusal(&file(cells), &mapped(&[])).contains("use one currency"), "{cells}");
+    }
+    for title in ["Price (per sq ft)", "Price per ft", "Price/ft"] {
+        assert_eq!(sold(&format!("name,qty,{title}\nA,1,$5"), &[&format!("price={title}")]), ["A||5.00|1"]);
+    }
+    assert!(refusal("name,qty,Price (Ft)\nA,1,$5", &mapped(&[])).contains("USD after HUF"));
+}
+
+#[test]
+fn a_variants_own_status_wins_in_a_plain_list() {
+    let file = "name,size,price,qty,status\nShirt,S,5,1,sold\n,M,5,1,active\n,L,5,1,";
+    assert_eq!(sold(file, &[]), ["Shirt - M||5.00|1"]);
+    let draft = "name,size,price,qty,Published,Stock status\nShirt,S,5,1,no,in stock\n,M,5,1,,in stock";
+    assert_eq!(sold(draft, &[]), [""; 0]);
+}

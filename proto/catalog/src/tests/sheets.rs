@@ -194,3 +194,12 @@ fn a_stray_quote_in_a_description_swallows_no_row() {
     let file = "Title,Description,Price,Qty\nLamp,\"Big,5,1\nTV,24\" wide,9,3";
     assert!(problems(&mut read(file))[0].contains("stray quotation mark"));
 }
+
+#[test]
+fn a_brand_that_is_also_a_tag_keeps_items_apart() {
+    let (toko, swix) = ("Wax,5,4,Toko,toko", "Wax,5,4,Swix,toko");
+    for rows in [[toko, swix], [swix, toko]] {
+        let import = read(format!("name,price,qty,Vendor,tags\n{}", rows.join("\n")));
+        assert_eq!(summary(&import), ["Wax||5.00|4"; 2]);
+    }
+}

@@ -230,3 +230,32 @@ fn a_title_listed_with_a_character_reference_is_corrected_and_not_doubled() {
     assert!(problems(&mut rerun(file, &listed).1)[0].contains("already listed as 7-1"));
     assert_eq!(update(file, &listed).0[0].title.as_deref(), Some("Mug™"));
 }
+
+#[test]
+fn options_listed_with_a_character_reference_are_corrected_and_not_doubled() {
+    let shopify =
+        "Handle,Title,Option1 Value,Variant Price,Variant Inventory Qty\nm,Mug&trade;,Gore-Tex&reg;,5,1";
+    let woocommerce = "Type,Name,Published,Regular price,Stock,Attribute 1 value(s)\n\
+                       variation,Tee - B &amp; W,1,5,1,B &amp; W";
+    for (file, before, after) in [
+        (shopify, "Mug&trade; - Gore-Tex&reg;", "Mug™ - Gore-Tex®"),
+        (woocommerce, "Tee - B & W - B &amp; W", "Tee - B & W"),
+    ] {
+        let mut listed = listed(file);
+        (listed[0].1.name, listed[0].2.title) = (before.into(), before.into());
+        assert!(problems(&mut rerun(file, &listed).1)[0].contains("already listed as 7-1"));
+        let (updates, rest) = update(file, &listed);
+        assert_eq!((updates[0].title.as_deref(), rest.offers.len()), (Some(after), 0));
+    }
+}
+
+#[test]
+fn an_item_listed_with_a_reference_or_under_its_product_type_needs_an_update() {
+    let file = "sku,name,description,price,qty,product_type\nA,Pot,90&deg; safe,5,1,simple";
+    let mut listed = listed(file);
+    (listed[0].2.description, listed[0].2.category_name) = ("90&deg; safe".into(), "simple".into());
+    assert!(problems(&mut rerun(file, &listed).1)[0].contains("use --update"));
+    let (updates, rest) = update(file, &listed);
+    assert_eq!(updates, [Update { description: Some("90° safe".into()), ..of(2, "7-1") }]);
+    assert_eq!((rest.problem_count(), rest.offers.len()), (0, 0));
+}
