@@ -30,6 +30,34 @@ async function add(page, name) {
   await toast(page, `Added ${name} to your cart`);
 }
 
+/** Buys one unit through the API. */
+async function buy(buyer, item_id) {
+  await buyer.call("POST", "/cart/items", { item_id, quantity: 1 });
+  const card = { name: "Ada", number: "4111111111111111", expiry: "01/2060", security_code: "737" };
+  return (await buyer.call("POST", "/purchases", { card })).purchase_id;
+}
+
+/** On small phones, all of `text` must be inside the screen and inside every box that clips it. */
+async function assertUncut(page, text) {
+  const element = page.locator("main").getByText(text).first();
+  for (const width of [375, 320]) {
+    await page.setViewportSize({ width, height: 600 });
+    const cutters = await element.evaluate((node) => {
+      const range = document.createRange();
+      range.selectNodeContents(node);
+      const { right, bottom } = range.getBoundingClientRect();
+      const found = document.documentElement.scrollWidth > innerWidth ? ["the screen"] : [];
+      for (let box = node; box; box = box.parentElement) {
+        const edge = box.getBoundingClientRect();
+        if (getComputedStyle(box).overflow !== "visible" && (right > edge.right || bottom > edge.bottom))
+          found.push(box.className);
+      }
+      return found;
+    });
+    assert.deepEqual(cutters, [], `${page.url()} at ${width} px`);
+  }
+}
+
 test("a Shopify export is imported, browsed without a login, bought, shipped, cancelled and refunded", async (t) => {
   const [small, large] = ["Small", "Large"].map((size) => new RegExp(`roll top.*${size}`));
   const seller = await shop.user("seller");
@@ -99,7 +127,6 @@ test("a Shopify export is imported, browsed without a login, bought, shipped, ca
   await press(page, "Cancel Ridge tent");
   await press(page, "Cancel item");
   await see(page, "Cancelled");
-  await desk.reload();
   await see(desk, "Nothing to ship");
   await follow(desk, "All");
   await desk.getByRole("button", { name: /^Refund .*Small/ }).click();
@@ -213,4 +240,135 @@ test("an expired session keeps a half-typed dialog for its user, in every tab, a
   await signIn(page, other);
   await see(page, "No items yet");
   assert.equal(await page.getByRole("dialog").count(), 0);
+});
+
+test("a variant is named in full on a phone, and its order stays as it was bought", async (t) => {
+  const title = "Camelia Rever Italian Leather Ankle Boot With Zip - Black/Red, 46";
+  const image_url = "/assets/demo/tent.svg";
+  const [seller, buyer] = await Promise.all([shop.user("seller"), shop.user("buyer")]);
+  const boot = await offer(seller, "Boot", { category: 8, title, sku: "CR-46", image_url });
+  const sock = await offer(seller, "Sock", { category: 8 });
+  const earlier = await buy(buyer, sock);
+  const [page, desk] = await Promise.all([open(t, "buyer", "?category=8"), open(t, "seller")]);
+  await signIn(desk, seller);
+  for (const each of [page, desk]) await assertUncut(each, title);
+  await press(page, `Add to cart: ${title}`);
+  await signIn(page, buyer);
+  await cartTab(page, 1).click();
+  await see(page, "1 unit");
+  await assertUncut(page, title);
+  await follow(page, "Check out");
+  await pay(page);
+  await see(page, "SKU CR-46");
+  await assertUncut(page, title);
+  assert.equal(await page.getByText("Paid back").count(), 0);
+
+  const spoon = { title: "Plastic spoon", sku: "SPOON", image_url: "/assets/demo/tea.svg" };
+  for (const id of [boot, sock]) await seller.call("PATCH", `/items/${id}`, spoon);
+  await seller.call("POST", `/sales/${earlier}/${sock}/refund`, {});
+  await follow(desk, "Sales");
+  await see(desk, "SKU CR-46");
+  await assertUncut(desk, title);
+  for (const change of [() => {}, () => seller.call("DELETE", `/items/${boot}`)]) {
+    await change();
+    await page.reload();
+    await see(page, "SKU CR-46");
+    assert.deepEqual(await texts(page, ".name"), [title, "Sock"]);
+    assert.equal(await page.locator("main img").getAttribute("src"), image_url);
+  }
+  await see(page, /^Paid back\$10\.00$/);
+});
+
+test("a seller finds own items by word or id, also behind an empty page", async (t) => {
+  const [seller, other] = await Promise.all([shop.user("seller"), shop.user("seller")]);
+  const mill = await offer(seller, "Pepper mill", { tags: ["table"] });
+  const jug = await offer(seller, "Jug", { tags: ["table"] });
+  const foreign = await offer(other, "Pepper pot");
+  await seller.call("POST", `/items/${mill}/units`, { delta: -5 });
+  const page = await open(t, "seller");
+  await signIn(page, seller);
+  async function assertFinds(Search, names) {
+    await enter(page, { Search });
+    await eventually(async () => String(await texts(page, "td strong")) === names);
+  }
+  await assertFinds("pepp", "Pepper mill");
+  await assertFinds(foreign, "");
+  await see(page, "No items found");
+  await assertFinds(jug, "Jug");
+  await assertFinds("7-999999", "");
+
+  // Only a large catalog has empty pages, so this one is made up. It leads on to the items after the mill.
+  const { next_cursor } = await seller.call("GET", "/items?q=table&limit=1");
+  await page.route("**/v1/items?q=*", (route) => route.fulfill({ json: { items: [], next_cursor } }), {
+    times: 1,
+  });
+  await assertFinds("table", "Jug");
+});
+
+test("the sales page follows orders without disturbing the seller, and polls only while it is seen", async (t) => {
+  const [seller, buyer] = await Promise.all([shop.user("seller"), shop.user("buyer")]);
+  const id = await offer(seller, "Vase", { quantity: 9 });
+  const [first, second] = [await buy(buyer, id), await buy(buyer, id)];
+  const page = await open(t, "seller", "sales");
+  await page.setViewportSize({ width: 375, height: 400 });
+  const polls = new Set();
+  page.on("request", (sent) => /events.*wait=[1-9]/.test(sent.url()) && polls.add(sent));
+  for (const end of ["requestfinished", "requestfailed"]) page.on(end, (sent) => polls.delete(sent));
+  const polling = (count) => eventually(() => polls.size === count);
+  const card = (purchase) => page.locator("article", { hasText: `Order ${purchase.slice(0, 8)}` });
+  const action = (name) => card(first).getByRole("button", { name });
+  const failOnce = (status, code) =>
+    page.route("**/v1/events?*", (route) => route.fulfill({ status, json: { code } }), { times: 1 });
+  const setHidden = (value) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange", { bubbles: true }));
+    }, value);
+  const isFocused = (locator) => locator.evaluate((node) => node === document.activeElement);
+
+  // The pauses between polls would take most of this test's time.
+  await page.evaluate(() => {
+    const later = setTimeout;
+    window.setTimeout = (action, ms) => later(action, ms <= 2_000 ? ms / 10 : ms);
+  });
+  await failOnce(404, "not_found");
+  await signIn(page, seller);
+  await action("Ship").click();
+  await fill(page, { Tracking: "Post 4" });
+  const top = async () => Math.round((await card(first).boundingBox()).y);
+  const before = await top();
+  await polling(1);
+  await card(await buy(buyer, id)).waitFor();
+  await see(page, "1 new order");
+  await buyer.call("POST", `/purchases/${second}/lines/${id}/cancel`, {});
+  await card(second).getByText("Cancelled").waitFor();
+  await page.keyboard.type("2");
+  assert.equal(await page.getByLabel("Tracking").inputValue(), "Post 42");
+  assert(Math.abs((await top()) - before) <= 1);
+  await page.keyboard.press("Escape");
+  await eventually(() => isFocused(action("Ship")));
+
+  await action("Refund").focus();
+  await seller.call("POST", `/sales/${first}/${id}/ship`, {});
+  await card(first).getByText("Shipped").waitFor();
+  assert(await isFocused(action("Refund")));
+
+  await polling(1);
+  await setHidden(true);
+  await polling(0);
+  const missed = await buy(buyer, id);
+  await failOnce(410, "cursor_expired");
+  const restart = page.waitForRequest(/cursor=now/);
+  await setHidden(false);
+  await restart;
+  await card(missed).waitFor();
+  assert.deepEqual(await texts(page, ".alert"), []);
+
+  await polling(1);
+  await follow(page, "Items");
+  await polling(0);
+  await follow(page, "Sales");
+  await polling(1);
+  await press(page, "Sign out");
+  await polling(0);
 });
