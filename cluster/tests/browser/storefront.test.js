@@ -277,6 +277,14 @@ test("a variant is named in full on a phone, and its order stays as it was bough
     assert.equal(await page.locator("main img").getAttribute("src"), image_url);
   }
   await see(page, /^Paid back\$10\.00$/);
+
+  // A purchase that an earlier release made has no details on record, and borrows those of the listed item.
+  const history = await buyer.call("GET", "/purchases");
+  history.purchases[1].details_recorded = false;
+  await page.route("**/v1/purchases?*", (route) => route.fulfill({ json: history }));
+  await page.reload();
+  await see(page, "SKU CR-46");
+  assert.deepEqual(await texts(page, ".name"), [title, "Plastic spoon"]);
 });
 
 test("a seller finds own items by word or id, also behind an empty page", async (t) => {

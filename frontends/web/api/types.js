@@ -14,7 +14,7 @@
  * @typedef {"paid" | "shipped" | "cancelled" | "refunded"} Status
  * @typedef {Line & {sku?: string, status?: Status, tracking?: string, refund_pending?: boolean}} OrderLine
  * @typedef {{purchase_id: string, at: string, ship_to?: Address}} Order
- * @typedef {Order & {lines: OrderLine[], total: string, refunded?: string}} Purchase
+ * @typedef {Order & {lines: OrderLine[], total: string, refunded?: string, details_recorded?: boolean}} Purchase
  * @typedef {Order & OrderLine & {buyer_name: string}} Sale
  * @typedef {{type: `sale.${Status}`, purchase_id: string}} SaleEvent
  */

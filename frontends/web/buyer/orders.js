@@ -1,5 +1,5 @@
-/** @import {OrderLine, Purchase} from "../api/types.js" */
-import { list } from "../api/client.js";
+/** @import {Item, OrderLine, Purchase} from "../api/types.js" */
+import { call, list } from "../api/client.js";
 import { ask } from "../ui/dialog.js";
 import { box, empty, h, link, title } from "../ui/dom.js";
 import { button } from "../ui/form.js";
@@ -9,10 +9,13 @@ import { changeLine, lineFacts, lineStatus, orderHeading, shipTo } from "../ui/o
 import { picture } from "../ui/picture.js";
 import { feedback, itemLink, totalRow } from "./parts.js";
 
+const LOOKUPS_MAX = 30;
+
 /** @type {import("../ui/router.js").View} */
 export async function orders(query) {
   /** @type {{entries: Purchase[], cursor: string}} */
   const { entries, cursor } = await list("purchases", { cursor: query.cursor, limit: "10" });
+  await describe(entries.flatMap(({ lines, details_recorded }) => (details_recorded ? [] : lines)));
   const placed = entries.find(({ purchase_id }) => purchase_id === query.placed);
   const isFresh = placed?.lines.every(({ status = "paid" }) => status === "paid");
   return [
@@ -24,6 +27,20 @@ export async function orders(query) {
     ...entries.map(order),
     pager(cursor),
   ];
+}
+
+/**
+ * These lines have only names on record, so titles and pictures come from the items that are still listed.
+ * @param {OrderLine[]} lines
+ */
+async function describe(lines) {
+  const ids = [...new Set(lines.map(({ item_id }) => item_id))].slice(0, LOOKUPS_MAX);
+  /** @type {(Item | undefined)[]} */
+  const items = await Promise.all(ids.map((id) => call("GET", `/items/${id}`).catch(() => undefined)));
+  for (const line of lines) {
+    const item = items[ids.indexOf(line.item_id)];
+    if (item?.name === line.name) Object.assign(line, { title: item.title, image_url: item.image_url });
+  }
 }
 
 /** @param {Purchase} purchase */
