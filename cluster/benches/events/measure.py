@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures the feed of order events on standard clusters on loopback.
 
-First the time from a purchase's response to its event at a listener, beside that of a REST read. Then the checkout rate
-with idle listeners, in alternating runs with a cluster that has none.
+First the time from a purchase's response to its event at a listener, beside that of a REST read. Then the
+checkout rate with idle listeners, in alternating runs with a cluster that has none.
 """
 
 import argparse
@@ -59,13 +59,13 @@ class Connection:
         headers = dict(line.lower().split(": ", 1) for line in lines)
         return int(status.split()[1]), int(headers.get("content-length", 0))
 
-    async def call(self, method: str, path: str, body: object = None) -> Any:
-        """Returns `None` for a declined card."""
+    async def call(self, method: str, path: str, body: object = None) -> dict[str, Any]:
+        """Returns nothing for a declined card."""
         status, length = await self.send(method, path, body)
         answer = json.loads(await self.reader.readexactly(length))
         if status >= 300 and status != 402:
             sys.exit(f"{method} {path}: {answer}")
-        return None if status == 402 else answer
+        return {} if status == 402 else dict(answer)
 
     async def listen(self) -> None:
         status, _ = await self.send("GET", "/events?cursor=now", accept="text/event-stream")
@@ -115,7 +115,7 @@ async def latencies_ms(cluster: Cluster, seconds: int) -> tuple[float, float]:
         reads.append(time.perf_counter() - began)
         await buyer.call("POST", "/cart/items", {"item_id": item, "quantity": 1})
         event = asyncio.create_task(seller.next_event_at())
-        while await buyer.call("POST", "/purchases", {"card": CARD}) is None:
+        while not await buyer.call("POST", "/purchases", {"card": CARD}):
             pass
         acknowledged = time.perf_counter()
         events.append(max(0.0, await event - acknowledged))
@@ -132,7 +132,12 @@ async def checkouts_per_s(cluster: Cluster, listeners: int, seconds: int) -> flo
         await streams[-1].listen()
     flags = ["--target=rest", "--op=checkout", "--json=-", f"--data={cluster.data}", f"--seconds={seconds}"]
     load = await asyncio.create_subprocess_exec(
-        cluster.program, "bench", "load", *flags, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
+        cluster.program,
+        "bench",
+        "load",
+        *flags,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
     )
     report, errors = await load.communicate()
     for stream in streams:
