@@ -220,7 +220,7 @@ impl<S: Schema> Database<S> {
         self.group.status(node, StatusRequest { checksum, checksum_at: 0 }).await
     }
 
-    /// Passes on the notices of one node at a time, until the future is dropped.
+    /// Passes on the notices of all nodes, until the future is dropped.
     #[doc(hidden)]
     pub async fn follow_news(&self, notify: impl FnMut(Notice)) -> Infallible {
         self.group.start();

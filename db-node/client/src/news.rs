@@ -1,22 +1,27 @@
-//! Follows the notices of one node of a group, and fails over to another.
+//! Follows the notices of all nodes of a group.
+//!
+//! One node would report every change too, but late: those outside a write's quorum take their time to apply it.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_proto::message;
 use agora_proto::news::news_client::NewsClient;
 use agora_proto::news::{FollowRequest, HEARTBEAT, Notice};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::connector::Connector;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::routing::choose;
 
-/// A node that sends nothing for this long is given up.
+/// A stream that brings nothing for this long is given up.
 const SILENCE: Duration = HEARTBEAT.saturating_mul(3);
-/// The pause between two streams.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Notices that are read and not yet passed on.
+const QUEUE: usize = 64;
 
 /// Each new stream starts with a notice about all, so none is missed in between. While no node gives a stream, such a
 /// notice is made up now and then: callers that wait would otherwise take an outage for a quiet database.
@@ -25,39 +30,52 @@ pub(crate) async fn follow(
     connector: &Connector,
     mut notify: impl FnMut(Notice),
 ) -> Infallible {
-    // Spreads the frontends over the nodes.
-    let (mut turn, mut failed) = (usize::from(rand::random::<u16>()), None);
-    let mut notified = Instant::now();
+    let (sender, mut notices) = mpsc::channel(QUEUE);
+    let mut streams = HashMap::<String, AbortOnDropHandle<()>>::new();
+    let (mut ticks, mut notified) = (interval(HEARTBEAT), Instant::now());
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let all = nodes.all();
-        let chosen = choose(all.iter().map(|node| &**node), Instant::now(), turn, None, failed, &[]);
-        if let Some(node) = chosen.and_then(|index| all.get(index)) {
-            let mut pass_on = |notice| {
-                notified = Instant::now();
-                notify(notice);
-            };
-            let Err(why) = follow_node(node, connector, &mut pass_on).await;
-            tracing::debug!(node = node.name, why, "no more news");
-        }
-        if notified.elapsed() >= SILENCE {
-            notified = Instant::now();
-            notify(message!(Notice { is_about_all: true }));
-        }
-        (turn, failed) = (turn.wrapping_add(1), chosen);
-        sleep(PAUSE).await;
+        let notice = tokio::select! {
+            Some(notice) = notices.recv() => notice,
+            _ = ticks.tick() => {
+                streams.retain(|_, stream| !stream.is_finished());
+                for node in nodes.all().iter().filter(|node| takes_calls(node)) {
+                    streams.entry(node.name.clone()).or_insert_with(|| spawn(node, connector, &sender));
+                }
+                if notified.elapsed() < SILENCE {
+                    continue;
+                }
+                message!(Notice { is_about_all: true })
+            }
+        };
+        notified = Instant::now();
+        notify(notice);
     }
+}
+
+/// Whether the node is still a member, and the shop's.
+fn takes_calls(node: &Node) -> bool {
+    node.pipeline().is_some()
+}
+
+fn spawn(node: &Arc<Node>, connector: &Connector, notices: &mpsc::Sender<Notice>) -> AbortOnDropHandle<()> {
+    let (node, connector, notices) = (Arc::clone(node), connector.clone(), notices.clone());
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        let Err(why) = follow_node(&node, &connector, &notices).await;
+        tracing::debug!(node = node.name, why, "no more news");
+    }))
 }
 
 async fn follow_node(
     node: &Node,
     connector: &Connector,
-    notify: &mut impl FnMut(Notice),
+    notices: &mpsc::Sender<Notice>,
 ) -> Result<Infallible, String> {
     let mut client = NewsClient::new(node.channel(connector)?);
-    let mut notices = within_silence(client.follow(FollowRequest::default())).await?.into_inner();
-    // The stream for calls tells whether the node is still a member, and the shop's.
-    while node.pipeline().is_some() {
-        notify(within_silence(notices.message()).await?.ok_or("it has ended the stream")?);
+    let mut stream = within_silence(client.follow(FollowRequest::default())).await?.into_inner();
+    while takes_calls(node) {
+        let notice = within_silence(stream.message()).await?.ok_or("it has ended the stream")?;
+        notices.send(notice).await.map_err(|_| "nobody follows")?;
     }
     Err("it takes no calls".into())
 }

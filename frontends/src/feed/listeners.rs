@@ -1,6 +1,6 @@
-//! The requests that wait for events, and the one stream of notices that wakes them.
+//! The requests that wait for events, and the notices that wake them.
 //!
-//! A listener registers before its first read. An event that this read lacks is applied later at every node, so the
+//! A listener registers before its first read. An event that this read lacks is applied later at some node, whose
 //! stream either names its seller, or is new and starts with a notice about all.
 
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ use crate::problem::Problem;
 
 /// How many woken listeners read at once. A notice about all would otherwise crowd out other calls at the database.
 const READS_MAX: usize = 32;
-/// How often the stream of notices is checked for still having a listener.
+/// How often it is checked whether anyone still needs the notices.
 const IDLE_CHECK: Duration = Duration::from_secs(30);
 
 pub struct Listeners {
