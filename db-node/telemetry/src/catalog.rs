@@ -28,6 +28,7 @@ const GAUGES: &[(&str, &str)] = &[
     ("agora_disk_available_bytes", "Free space on the data directory's file system"),
     ("agora_disk_bytes", "Size of the data directory"),
     ("agora_epoch", "Current broadcast epoch"),
+    ("agora_event_listeners", "Requests that wait for order events at this frontend"),
     ("agora_has_leader", "1 if this node knows a Raft leader"),
     ("agora_is_leader", "1 if this node is the Raft leader"),
     ("agora_last_backup_timestamp_seconds", "When the last backup finished; 0 if there was none"),
