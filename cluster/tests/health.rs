@@ -21,15 +21,16 @@ fn until_status(home: &Path, what: &str, check: impl Fn(&str) -> bool) {
     });
 }
 
-/// Makes every fsync of a process hang, until the result is dropped. `None` if strace is missing or may not attach.
+/// Makes every fsync and directory listing of a process hang, until the result is dropped. `None` if strace is missing or
+/// may not attach.
 fn stall_disk(pid: &str, home: &Path) -> Option<Background> {
     let (mut strace, log) = (Command::new("strace"), home.join(format!("strace-{pid}")));
     strace.args([
         "-f",
         "-e",
-        "trace=fsync,fdatasync",
+        "trace=fsync,fdatasync,getdents64",
         "-e",
-        "inject=fsync,fdatasync:delay_enter=600s",
+        "inject=fsync,fdatasync,getdents64:delay_enter=600s",
         "-p",
         pid,
     ]);

@@ -1,5 +1,7 @@
 //! Samples the group's status into metrics. Changes within one interval count as one.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agora_group::GroupHandle;
@@ -11,11 +13,38 @@ use tokio::time::sleep;
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 const DISK_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(crate) async fn run(group: GroupHandle, directory: Directory) {
+/// The size of a data directory when it was last measured. Measuring takes locks that a hung fsync can hold, and a node
+/// must answer `status` especially then. Clones share it.
+#[derive(Clone)]
+pub(crate) struct DiskSize {
+    directory: Directory,
+    bytes: Arc<AtomicU64>,
+}
+
+impl DiskSize {
+    pub(crate) async fn of(directory: Directory) -> DiskSize {
+        let size = DiskSize { directory, bytes: Arc::default() };
+        size.measure().await;
+        size
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    async fn measure(&self) {
+        let directory = self.directory.clone();
+        if let Ok(Ok(bytes)) = tokio::task::spawn_blocking(move || directory.disk_bytes()).await {
+            self.bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+pub(crate) async fn run(group: GroupHandle, size: DiskSize) {
     for direction in ["sent", "received"] {
         counter!("agora_snapshots_total", "direction" => direction).increment(0);
     }
-    tokio::join!(sample_status(&group), sample_disk(&directory));
+    tokio::join!(sample_status(&group), sample_disk(&size));
 }
 
 async fn sample_status(group: &GroupHandle) {
@@ -54,13 +83,11 @@ async fn sample_status(group: &GroupHandle) {
     }
 }
 
-async fn sample_disk(directory: &Directory) {
+async fn sample_disk(size: &DiskSize) {
     loop {
-        let directory = directory.clone();
-        if let Ok(Ok(bytes)) = tokio::task::spawn_blocking(move || directory.disk_bytes()).await {
-            set("agora_disk_bytes", bytes);
-        }
+        set("agora_disk_bytes", size.bytes());
         sleep(DISK_INTERVAL).await;
+        size.measure().await;
     }
 }
 

@@ -107,7 +107,8 @@ impl Node {
         let upkeep = upkeep::Upkeep::start(kind, name, config, group.clone(), disk.clone(), stop.clone());
         probes.mount(group.clone(), &mut routes).await?;
         let watch_stuck = stuck::watch(group.clone(), barrier_query(kind).into());
-        let monitors = join(monitor::run(group.clone(), disk.clone()), watch_stuck);
+        let size = monitor::DiskSize::of(disk).await;
+        let monitors = join(monitor::run(group.clone(), size.clone()), watch_stuck);
         spawn(stop.clone().run_until_cancelled_owned(monitors).map(drop));
         let options = ServiceOptions {
             node: name.to_owned(),
@@ -116,10 +117,7 @@ impl Node {
             roster: running.roster(),
             calls_max: config.admission.node_calls,
             call_bytes_max: config.admission.node_call_bytes,
-            disk: Arc::new(move || Disk {
-                bytes: disk.disk_bytes().unwrap_or_default(),
-                syncs: agora_storage::syncs(),
-            }),
+            disk: Arc::new(move || Disk { bytes: size.bytes(), syncs: agora_storage::syncs() }),
         };
         let guard = Guard::new(kind.store(), group.clone());
         let service = Service::guarded(group.clone(), Some(guard.clone()), options);
