@@ -133,4 +133,10 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     fn query_reads_history(&self, _query: &[u8]) -> bool {
         false
     }
+
+    /// Whether a query would wait for an index that is still being built. A node refuses it, so that another answers.
+    #[doc(hidden)]
+    fn is_premature(&self, _query: &[u8]) -> bool {
+        false
+    }
 }

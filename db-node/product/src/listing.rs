@@ -38,6 +38,17 @@ impl Found {
     }
 }
 
+/// Sorting by price runs as a text search, even without a text.
+pub fn needs_text_index(query: &proto::query::Body) -> bool {
+    match query {
+        proto::query::Body::TextSearch(_) => true,
+        proto::query::Body::SortedSearch(query) => {
+            query.sort() != Sort::Relevance || matches!(query.search, Some(sorted_search::Search::Text(_)))
+        }
+        _ => false,
+    }
+}
+
 impl ProductDb {
     pub(crate) fn search_keywords(&self, query: &proto::Search) -> Result<Found, Refusal> {
         Ok(Found::ranked(self.search.keywords.find(&keyword_query(query)?)))

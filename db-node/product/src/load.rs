@@ -1,7 +1,7 @@
 //! Loads the tables from records and rebuilds the indexes.
 //!
-//! A node serves nothing until this is done. Only four threads build indexes: more would need their scratch
-//! memory at once, and page faults already take up to a third of startup.
+//! A node serves nothing until this is done, but a large text index is finished afterwards. Only two threads build the
+//! other indexes: more would need their scratch memory at once, and page faults already take up to a third of startup.
 
 use std::iter::from_fn;
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::bounds::FORGET_ALONG;
-use crate::listing::Found;
+use crate::listing::{Found, needs_text_index};
 use crate::request::{self, Identity, Request};
 use crate::rows::details::View;
 use crate::rows::item::ItemKey;
@@ -129,6 +129,10 @@ impl StateMachine for ProductDb {
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
         request::lists_sold(query)
+    }
+
+    fn is_premature(&self, query: &[u8]) -> bool {
+        self.search.text.is_building() && request::query(query).is_ok_and(|query| needs_text_index(&query))
     }
 }
 

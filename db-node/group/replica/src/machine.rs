@@ -59,6 +59,7 @@ pub(crate) trait AnyMachine: FrozenState {
     fn history_rows(&mut self) -> Vec<&mut HistoryRows>;
     fn command_reads_history(&self, command: &[u8]) -> bool;
     fn query_reads_history(&self, query: &[u8]) -> bool;
+    fn is_premature(&self, query: &[u8]) -> bool;
     fn cloned(&self) -> Box<dyn AnyMachine>;
     /// Takes a snapshot in constant time.
     fn frozen(&self) -> Arc<dyn FrozenState>;
@@ -100,6 +101,9 @@ impl<M: StateMachine> AnyMachine for M {
     }
     fn query_reads_history(&self, query: &[u8]) -> bool {
         StateMachine::query_reads_history(self, query)
+    }
+    fn is_premature(&self, query: &[u8]) -> bool {
+        StateMachine::is_premature(self, query)
     }
 
     fn cloned(&self) -> Box<dyn AnyMachine> {

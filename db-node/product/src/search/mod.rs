@@ -33,14 +33,11 @@ pub struct SearchIndex {
 }
 
 impl SearchIndex {
-    /// Builds the indexes in parallel. Fails with an item whose creation number is not unique.
+    /// Fails with an item whose creation number is not unique. The text index comes last, since it may be finished
+    /// in the background.
     pub fn build(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Result<Self, ItemKey> {
-        std::thread::scope(|scope| {
-            let text = scope.spawn(|| TextIndex::build(items, details));
-            let (keywords, prices) = (KeywordIndex::build(items)?, PriceIndex::build(items));
-            let text = text.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            Ok(SearchIndex { keywords, text, prices })
-        })
+        let (keywords, prices) = (KeywordIndex::build(items)?, PriceIndex::build(items));
+        Ok(SearchIndex { keywords, prices, text: TextIndex::build(items, details) })
     }
 
     pub fn insert(&mut self, key: ItemKey, item: &Item, details: Option<&Details>) {

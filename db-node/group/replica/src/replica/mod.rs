@@ -54,7 +54,7 @@ const AWAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Decodes the slot or log index of a position.
 pub type IndexOf = fn(Option<&[u8]>) -> u64;
-pub type Response = Result<Bytes, Malformed>;
+pub type Response = Result<Bytes, Failure>;
 /// A position, and the immutable state at it.
 type Snapshot = (Option<Vec<u8>>, Arc<dyn FrozenState>);
 
@@ -114,7 +114,21 @@ impl State {
 
     fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Response> {
         let queries: Vec<&[u8]> = queries.iter().map(|query| &query.query[..]).collect();
-        self.machine.query_all(local_now, &queries)
+        let malformed = |malformed: Malformed| Failure::Malformed(malformed.0);
+        if !queries.iter().any(|query| self.machine.is_premature(query)) {
+            return self
+                .machine
+                .query_all(local_now, &queries)
+                .into_iter()
+                .map(|it| it.map_err(malformed))
+                .collect();
+        }
+        // Waiting for the index would hold this lock, and so keep commands out.
+        let answer = |query| match self.machine.is_premature(query) {
+            true => Err(Failure::Unavailable("this node is still building its search index".into())),
+            false => self.machine.query(local_now, query).map_err(malformed),
+        };
+        queries.into_iter().map(answer).collect()
     }
 }
 
@@ -122,7 +136,7 @@ impl State {
 pub fn respond(responses: Vec<Response>, queries: &mut impl Iterator<Item = Query>) {
     for (response, query) in responses.into_iter().zip(queries) {
         // The client may have given up.
-        let _ = query.answer.send(response.map_err(|malformed| Failure::Malformed(malformed.0)));
+        let _ = query.answer.send(response);
     }
 }
 

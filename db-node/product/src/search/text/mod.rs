@@ -2,9 +2,11 @@
 //!
 //! A rank depends on the item and the query alone, not on word frequencies, so cursors are stable under writes.
 
+mod background;
 mod bulk;
 mod by_price;
 mod index;
+mod lists;
 mod page;
 mod plan;
 mod terms;
@@ -21,8 +23,8 @@ use super::posting::{descending, segments};
 use super::ranked::Match;
 use crate::details::DetailsTable;
 use crate::rows::item::{Condition, Item, ItemKey};
-use index::Lists;
 pub use index::TextIndex;
+use lists::Lists;
 use page::Page;
 pub use plan::TextFilter;
 use plan::{Plan, Rank, Terms};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::index::Lists;
+use super::lists::Lists;
 use super::terms::{AND, Field, are_digits_adjacent, each_bigram, each_elided, each_joined, each_term};
 use super::words::{Word, each_word, forms};
 use crate::rows::details::Details;
