@@ -1,6 +1,7 @@
 //! Facts and counters of this machine, read from `/proc`. Each is `None` where the system lacks it.
 
-use std::fs::read_to_string;
+use std::collections::BTreeMap;
+use std::fs::{read_dir, read_to_string};
 use std::num::NonZero;
 use std::path::Path;
 use std::time::Duration;
@@ -37,6 +38,18 @@ fn parse_cpu_time(stat: &str) -> Option<Duration> {
     let mut columns = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut ticks = || columns.next()?.parse::<u64>().ok();
     ticks()?.checked_add(ticks()?)?.checked_mul(TICK_MS).map(Duration::from_millis)
+}
+
+/// The context switches of each thread of a process, by thread id. Those of a thread that has ended are lost.
+pub fn context_switches(pid: u32) -> BTreeMap<u32, u64> {
+    let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let read = |thread: std::fs::DirEntry| {
+        let status = read_to_string(thread.path().join("status")).ok()?;
+        let count = |kind| field(&status, kind)?.parse::<u64>().ok();
+        let id = thread.file_name().to_str()?.parse().ok()?;
+        Some((id, count("voluntary_ctxt_switches")? + count("nonvoluntary_ctxt_switches")?))
+    };
+    threads.filter_map(read).collect()
 }
 
 pub fn resident_bytes(pid: u32) -> Option<u64> {
@@ -148,5 +161,13 @@ mod tests {
         assert!(resident_bytes(pid) > Some(100_000));
         let before = cpu_time(pid).unwrap();
         while cpu_time(pid).unwrap() <= before {}
+    }
+
+    #[test]
+    fn each_sleep_is_a_context_switch() {
+        let before = context_switches(std::process::id());
+        (0..20).for_each(|_| std::thread::sleep(Duration::from_millis(1)));
+        let after = context_switches(std::process::id());
+        assert!(after.iter().any(|(thread, count)| before.get(thread).is_some_and(|was| *count >= was + 10)));
     }
 }

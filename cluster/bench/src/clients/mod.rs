@@ -26,6 +26,11 @@ pub async fn prepare(config: &ClusterConfig, workload: &Workload) -> Result<Vec<
     clients.context("the clients can't be prepared")
 }
 
+/// Creates clients that only log in and out.
+pub async fn prepare_logins(config: &ClusterConfig, clients: usize) -> Result<Vec<Box<dyn Client>>> {
+    rest::visitors(config, clients).await.map(boxed).context("the clients can't be prepared")
+}
+
 fn boxed(clients: Vec<impl Client + 'static>) -> Vec<Box<dyn Client>> {
     clients.into_iter().map(|client| Box::new(client) as _).collect()
 }

@@ -1,6 +1,6 @@
 //! Buyers and sellers that call the frontends through the client library.
 
-use agora_clients::model::{Condition, NewItem, Page, Search};
+use agora_clients::model::{Condition, NewAccount, NewItem, Page, Search};
 use agora_clients::{
     BuyerClient, Cents, Client as Api, ClientOptions, Error, ItemId, Role, SellerClient, Start,
 };
@@ -21,6 +21,7 @@ const SETUP_CONCURRENCY: usize = 8;
 const SHOP_ITEMS: usize = 32;
 const SHOP_CATEGORY: u32 = 78;
 const LISTING_CATEGORY: u32 = 79;
+const VISITORS_PASSWORD: &str = "a visitor of the load";
 const KEYWORDS: [&str; 4] = ["lamp", "desk", "tea", "book"];
 
 pub struct Buyer {
@@ -40,6 +41,22 @@ pub struct Seller {
     item: ItemId,
     name_bytes: usize,
     keys: Keys,
+}
+
+/// Logs in again and again. Its password is right, since wrong ones are soon refused without a hash.
+pub struct Visitor {
+    api: BuyerClient,
+    username: String,
+}
+
+pub async fn visitors(config: &ClusterConfig, count: usize) -> Result<Vec<Visitor>> {
+    let visitors = connect(config, &config.buyer, count)?.into_iter().map(|api: BuyerClient| async move {
+        let username = uuid::Uuid::new_v4().simple().to_string();
+        let (password, display_name) = (VISITORS_PASSWORD.into(), "load".into());
+        api.create_account(&NewAccount { username: username.clone(), password, display_name }).await?;
+        Ok(Visitor { api, username })
+    });
+    concurrently(SETUP_CONCURRENCY, visitors).await
 }
 
 /// Stocks a shop, and logs in buyers with five units in their carts.
@@ -127,7 +144,11 @@ impl Client for Buyer {
                 match self.step % 3 {
                     0 => _ = api.add_to_cart(item, 1).await?,
                     1 => _ = api.cart().await?,
-                    _ => _ = api.purchase(&card()).await?,
+                    _ => match api.purchase(&card()).await {
+                        // The bank has answered, so the call succeeded. The next one pays for the same cart.
+                        Err(Error::Refused { code, .. }) if code == "payment_declined" => return Ok(()),
+                        paid => _ = paid?,
+                    },
                 }
                 self.step += 1;
             }
@@ -158,6 +179,14 @@ impl Client for Seller {
             _ => _ = api.items(&Page::default()).await?,
         }
         Ok(())
+    }
+}
+
+#[async_trait]
+impl Client for Visitor {
+    async fn call(&mut self) -> Result<(), Failure> {
+        self.api.login(&self.username, VISITORS_PASSWORD).await?;
+        Ok(self.api.logout().await?)
     }
 }
 

@@ -49,6 +49,9 @@ pub struct LoadArgs {
     /// Background writes per second from extra clients. Only their errors and resource use are counted.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub writes_beside: Option<u32>,
+    /// Extra clients that log in and out without a pause. Only their rate, errors and resource use are counted.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000), conflicts_with = "writes_beside")]
+    pub logins_beside: Option<u32>,
     /// Repeat the measurement this many times on the same cluster and report medians. With several runs or
     /// nodes, the JSON is a list.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100), conflicts_with = "kill")]
@@ -56,7 +59,7 @@ pub struct LoadArgs {
     /// Measurement time in seconds.
     #[arg(long, value_name = "S", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
-    /// Warm-up time in seconds.
+    /// Warm-up time in seconds. Before the first run, the idle cluster's CPU use is measured for as long.
     #[arg(long, value_name = "S", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=3_600))]
     pub warmup: u64,
     /// Connections to each database node, which the clients share.

@@ -15,10 +15,10 @@ use agora_launcher::internal::StartOptions;
 use agora_process::LogStore;
 use agora_process::internal::ClusterConfig;
 use anyhow::{Result, ensure};
-use futures::future::OptionFuture;
+use futures::future::{OptionFuture, try_join_all};
 use tokio::time::{sleep, sleep_until};
 
-use crate::clients::{Keys, NAME_BYTES, Op, Workload, preload, prepare};
+use crate::clients::{Keys, NAME_BYTES, Op, Workload, preload, prepare, prepare_logins};
 use crate::compare::{CONFIDENCE, Comparisons, Figures};
 use crate::report::{name, progress_bar, write_json};
 use crate::runner::driver::{Pace, Window};
@@ -27,7 +27,7 @@ use crate::runner::{Interrupted, Runner, Site, other_program, position};
 pub use args::LoadArgs;
 use kill::Killed;
 use report::{Conditions, Purchases, Report};
-use resources::{Snapshot, wait_until_idle};
+use resources::{Snapshot, idle_cpu_percent, wait_until_idle};
 
 const BACKGROUND_WRITERS: usize = 64;
 const SLOW_DELAY_MS_MAX: u64 = 25;
@@ -92,6 +92,8 @@ async fn start(args: &LoadArgs, runner: &Runner, program: Option<PathBuf>, log: 
 /// The reports of one or two sites, by node and then by run.
 async fn measure_all(args: &LoadArgs, runner: &Runner, sites: &[Site]) -> Result<[Vec<Report>; 2]> {
     let nodes = args.nodes(&sites[0].config())?;
+    let idle = sites.iter().map(|site| idle_cpu_percent(site, Duration::from_secs(args.warmup)));
+    let idle = runner.interruptible(try_join_all(idle)).await?;
     let mut turns = Vec::new();
     for ((index, site), items) in
         sites.iter().enumerate().zip([args.items, args.against_items.or(args.items)])
@@ -113,6 +115,7 @@ async fn measure_all(args: &LoadArgs, runner: &Runner, sites: &[Site]) -> Result
             if !runner.is_interrupted() || reports[0].is_empty() {
                 let mut report = report?;
                 report.twin.clone_from(&twin);
+                report.idle_cpu_percent = idle[index];
                 reports[index].push(report);
             }
             if runner.is_interrupted() {
@@ -152,15 +155,22 @@ async fn measure(
 ) -> Result<Report> {
     let (config, stop) = (site.config(), &runner.shutdown.stop);
     let writes = Workload { op: Op::Write, clients: BACKGROUND_WRITERS, ..workload.clone() };
-    let writers = match args.writes_beside {
-        Some(_) => runner.interruptible(prepare(&config, &writes)).await?,
-        None => Vec::new(),
+    let (others, their_pace, their_call) = match (args.writes_beside, args.logins_beside) {
+        (Some(rate), _) => {
+            (runner.interruptible(prepare(&config, &writes)).await?, Some(Pace::Open(rate.into())), "write")
+        }
+        (_, Some(clients)) => (
+            runner.interruptible(prepare_logins(&config, clients as usize)).await?,
+            Some(Pace::Closed),
+            "login",
+        ),
+        (None, None) => (Vec::new(), None, ""),
     };
     let clients = runner.interruptible(prepare(&config, workload)).await?;
 
     let record =
         |pace| Recorder::new(pace, Duration::from_secs(args.warmup), Duration::from_secs(args.seconds));
-    let background = args.writes_beside.map(|rate| record(Pace::Open(rate.into()))).transpose()?;
+    let background = their_pace.map(record).transpose()?;
     let rate = args.rate.map(f64::from);
     let recorder = record(rate.map_or(Pace::Closed, Pace::Open))?;
     let calls = async {
@@ -171,7 +181,7 @@ async fn measure(
         // Background writers may still have a backlog, but it no longer competes with anything.
         (outcome, background.as_deref().map(Recorder::successes))
     };
-    let writes = OptionFuture::from(background.as_ref().map(|background| background.run(writers, stop)));
+    let writes = OptionFuture::from(background.as_ref().map(|background| background.run(others, stop)));
     let watch = async {
         stop.run_until_cancelled(sleep_until(recorder.window.start.into())).await;
         let before = Snapshot::take(site).await?;
@@ -182,7 +192,7 @@ async fn measure(
     let (mut outcome, (before, killed)) = (outcome?, watched?);
 
     for (kind, count) in writes.transpose()?.into_iter().flat_map(|writes| writes.errors) {
-        outcome.errors.insert(format!("background write: {kind}"), count);
+        outcome.errors.insert(format!("background {their_call}: {kind}"), count);
     }
     // Calls that return after the window count, so their cost does too.
     let mut after = Snapshot::take(site).await?;
@@ -193,6 +203,7 @@ async fn measure(
     let costs = after.since(&before, outcome.latencies.count());
     let purchases = (args.op == Op::Checkout)
         .then(|| Purchases::new(&outcome, after.since(&before, outcome.checkouts.count())));
+    let their_rate = written.map(|written| outcome.per_second(written).round() as u64);
     let conditions = Conditions {
         target: name(args.target),
         op: name(args.op),
@@ -200,7 +211,8 @@ async fn measure(
         clients: workload.clients,
         items: workload.market.as_ref().map(|market| market.items.len()),
         hot_item: args.hot_item,
-        writes_beside: written.map(|written| outcome.per_second(written).round() as u64),
+        writes_beside: args.writes_beside.and(their_rate),
+        logins_beside: args.logins_beside.and(their_rate),
         log: Some(config.log.product).filter(|log| *log != LogStore::default()),
         node,
         down: args.down.clone(),

@@ -27,6 +27,9 @@ pub struct Conditions {
     /// The rate achieved, not the one requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writes_beside: Option<u64>,
+    /// Logins per second that were answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logins_beside: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<LogStore>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,6 +52,7 @@ impl Conditions {
             self.items.map(|items| format!(" of {items} items")),
             self.hot_item.then(|| " of one hot item".into()),
             self.writes_beside.map(|writes| format!(" with {writes} background writes/s")),
+            self.logins_beside.map(|logins| format!(" with {logins} logins/s")),
             self.node.as_ref().map(|node| format!(" at {node}")),
             (self.log == Some(LogStore::Files)).then(|| ", log in files".into()),
             self.down.as_ref().map(|node| format!(", {node} dead")),
@@ -119,6 +123,9 @@ pub struct Report {
     costs: Costs,
     #[serde(flatten)]
     purchases: Option<Purchases>,
+    /// The cluster's CPU use before the first run, in percent of one core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_cpu_percent: Option<f64>,
     /// An id shared by all interleaved runs of two clusters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub twin: Option<String>,
@@ -149,6 +156,7 @@ impl Report {
             killed,
             costs,
             purchases,
+            idle_cpu_percent: None,
             twin: None,
         }
     }
@@ -208,6 +216,7 @@ impl Report {
             "log entries",
             "peer messages",
             "fsyncs",
+            "context switches",
             "processes",
             "busiest",
             "total memory",
@@ -220,12 +229,19 @@ impl Report {
                 known(usage.entries_per_op),
                 known(usage.peer_messages_per_op),
                 format!("{:.2}", usage.syncs_per_op),
+                format!("{:.1}", usage.context_switches_per_op),
                 usage.processes.to_string(),
                 format!("{} %", usage.busiest_percent),
                 out::bytes(usage.memory_bytes),
             ]
         });
         let mut text = format!("\n{}", Table::new(&header, rows));
+        if let Some(cpu_us) = costs.busiest_cpu_us_per_op {
+            text += &format!("\nCPU {unit}, busiest server: {cpu_us:.1} µs.");
+        }
+        if let Some(percent) = self.idle_cpu_percent {
+            text += &format!("\nCPU of the idle cluster: {percent:.0} % of a core.");
+        }
         if let Some(bytes) = costs.disk_bytes_per_op {
             text += &format!("\nDisk writes {unit}, whole machine: {}.", out::bytes(bytes as u64));
         }
@@ -271,7 +287,12 @@ mod tests {
         let killed =
             Killed { name: "customer-3".into(), at_s: 1.0, recovered_us: Some(70_000), slowest_us: 80_000 };
         let resources = vec![Usage { part: "customer nodes", cpu_us_per_op: 90.0, ..Usage::default() }];
-        let costs = Costs { resources, disk_bytes_per_op: Some(2048.0), steal_percent: Some(12.3) };
+        let costs = Costs {
+            resources,
+            busiest_cpu_us_per_op: Some(45.0),
+            disk_bytes_per_op: Some(2048.0),
+            steal_percent: Some(12.3),
+        };
         let conditions = Conditions { node: Some("customer-2".into()), ..plain() };
         let report = Report::new(conditions, outcome, Some(killed), costs, None);
         let run = |ops_per_s, p50_us| Report { ops_per_s, p50_us, ..report.clone() };
@@ -289,6 +310,7 @@ mod tests {
         );
         assert!(text.contains("customer nodes") && text.contains("90.0"), "{text}");
         assert!(text.contains("errors 3   steal 12 %"), "{text}");
+        assert!(text.contains("CPU per call, busiest server: 45.0 µs"), "{text}");
         assert!(text.contains("whole machine: 2.0 KiB"), "{text}");
         let json = serde_json::to_value(&report).unwrap();
         for (field, value) in [

@@ -36,6 +36,8 @@ struct Counters {
     cpu_ms: u64,
     memory_bytes: u64,
     syncs: u64,
+    /// By thread.
+    switches: BTreeMap<u32, u64>,
     entries: Option<u64>,
     peer_messages: Option<u64>,
 }
@@ -44,6 +46,8 @@ struct Counters {
 #[derive(Clone, Default, Serialize)]
 pub struct Costs {
     pub resources: Vec<Usage>,
+    /// The CPU time of the server process that used the most. It bounds the rate once each has its own machine.
+    pub busiest_cpu_us_per_op: Option<f64>,
     /// Of the whole machine.
     pub disk_bytes_per_op: Option<f64>,
     pub steal_percent: Option<f64>,
@@ -61,6 +65,7 @@ pub struct Usage {
     pub memory_bytes: u64,
     /// Calls of fsync and fdatasync.
     pub syncs_per_op: f64,
+    pub context_switches_per_op: f64,
     /// Raft entries or broadcast slots, counted once for the group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entries_per_op: Option<f64>,
@@ -88,10 +93,9 @@ impl Snapshot {
         }
         let processes = known.into_iter().filter_map(|(part, pid, counters)| {
             let cpu_ms = host::cpu_time(pid)?.as_millis() as u64;
-            Some((
-                (part, pid),
-                Counters { cpu_ms, memory_bytes: host::resident_bytes(pid).unwrap_or(0), ..counters },
-            ))
+            let (memory_bytes, switches) =
+                (host::resident_bytes(pid).unwrap_or(0), host::context_switches(pid));
+            Some(((part, pid), Counters { cpu_ms, memory_bytes, switches, ..counters }))
         });
         let read = || Snapshot {
             processes: processes.collect(),
@@ -119,8 +123,15 @@ impl Snapshot {
             let [entries, peer_messages] =
                 [(now.entries, before.entries), (now.peer_messages, before.peer_messages)]
                     .map(|(now, before)| now?.checked_sub(before?));
-            parts.entry(*part).or_default().push(Counters { cpu_ms, syncs, entries, peer_messages, ..*now });
+            let switches = now.switches.iter().map(|(thread, count)| {
+                (*thread, count.saturating_sub(before.switches.get(thread).copied().unwrap_or(0)))
+            });
+            let delta =
+                Counters { cpu_ms, syncs, switches: switches.collect(), entries, peer_messages, ..*now };
+            parts.entry(*part).or_default().push(delta);
         }
+        let servers = parts.iter().filter(|(part, _)| **part != GENERATOR).flat_map(|(_, deltas)| deltas);
+        let busiest_cpu_us_per_op = servers.map(|delta| per_op(1000 * delta.cpu_ms)).reduce(f64::max);
         let resources = parts.into_iter().map(|(part, deltas)| {
             let cpu_ms = || deltas.iter().map(|delta| delta.cpu_ms);
             Usage {
@@ -130,6 +141,9 @@ impl Snapshot {
                 busiest_percent: (100 * cpu_ms().max().unwrap_or(0)).checked_div(cpu_ms().sum()).unwrap_or(0),
                 memory_bytes: deltas.iter().map(|delta| delta.memory_bytes).sum(),
                 syncs_per_op: per_op(deltas.iter().map(|delta| delta.syncs).sum()),
+                context_switches_per_op: per_op(
+                    deltas.iter().flat_map(|delta| delta.switches.values()).sum(),
+                ),
                 entries_per_op: deltas.iter().filter_map(|delta| delta.entries).max().map(per_op),
                 peer_messages_per_op: deltas
                     .iter()
@@ -141,6 +155,7 @@ impl Snapshot {
         let written = self.disk_bytes.and_then(|bytes| bytes.checked_sub(earlier.disk_bytes?));
         Costs {
             resources: resources.collect(),
+            busiest_cpu_us_per_op,
             disk_bytes_per_op: written.filter(|_| ops > 0).map(|bytes| per_op(bytes).round()),
             steal_percent: host::steal_percent(earlier.ticks, self.ticks),
         }
@@ -157,6 +172,19 @@ async fn peer_messages(config: &ClusterConfig, processes: &[ProcessStatus]) -> R
         line.rsplit(' ').next()?.parse().ok()
     });
     Ok(join_all(counts).await)
+}
+
+/// The CPU use of a cluster over the next `time`, in percent of one core. `None` if its processes run elsewhere.
+pub async fn idle_cpu_percent(site: &Site, time: Duration) -> Result<Option<f64>> {
+    // A snapshot would not do: it asks every process, which is work for them.
+    let pids: Vec<u32> = site.processes().await?.iter().filter_map(|process| process.pid).collect();
+    let cpu_time = || pids.iter().filter_map(|pid| host::cpu_time(*pid)).reduce(Duration::saturating_add);
+    let (began, Some(before)) = (Instant::now(), cpu_time().filter(|_| !time.is_zero())) else {
+        return Ok(None);
+    };
+    tokio::time::sleep(time).await;
+    let used = cpu_time().and_then(|after| after.checked_sub(before));
+    Ok(used.map(|used| round(100.0 * used.div_duration_f64(began.elapsed()), 1)))
 }
 
 /// Waits for deferred work such as compaction to finish. Warns if it takes longer than `timeout`.
@@ -197,7 +225,9 @@ mod tests {
     fn snapshot(processes: &[(&'static str, u32, u64, u64)]) -> Snapshot {
         let entry = |&(part, pid, cpu_ms, syncs)| {
             let (entries, peer_messages) = (Some(cpu_ms), Some(cpu_ms));
-            ((part, pid), Counters { cpu_ms, memory_bytes: 10, syncs, entries, peer_messages })
+            // One thread lasts, and another is replaced.
+            let switches = [(0, 2 * cpu_ms), (1 + cpu_ms as u32, 3)].into();
+            ((part, pid), Counters { cpu_ms, memory_bytes: 10, syncs, switches, entries, peer_messages })
         };
         Snapshot { processes: processes.iter().map(entry).collect(), ..Snapshot::default() }
     }
@@ -213,6 +243,7 @@ mod tests {
             busiest_percent: 80,
             memory_bytes: 20,
             syncs_per_op: 0.1,
+            context_switches_per_op: 1.6,
             entries_per_op: Some(0.4),
             peer_messages_per_op: Some(0.5),
         };
@@ -221,6 +252,14 @@ mod tests {
         after.add_exited(snapshot(&[("a", 1, 6, 7), ("b", 3, 2, 0)]));
         let figures = |usage: Usage| (usage.cpu_us_per_op, usage.memory_bytes);
         assert!(after.since(&before, 10).resources.into_iter().map(figures).eq([(500.0, 20), (200.0, 0)]));
+    }
+
+    #[test]
+    fn the_busiest_process_is_a_server() {
+        let at = |ms| {
+            snapshot(&[("a", 1, ms, 0), ("a", 2, ms, 0), ("b", 3, 2 * ms, 0), (GENERATOR, 4, 9 * ms, 0)])
+        };
+        assert_eq!(at(5).since(&at(0), 10).busiest_cpu_us_per_op, Some(1000.0));
     }
 
     #[test]
