@@ -76,7 +76,7 @@ impl Service {
             }
             Request::Forward(forward) => self.forwarded(forward).await.map(Reply::Forward),
             Request::ReadIndex(request) => {
-                let index = self.read_index.answer(request).await;
+                let index = self.read_index.answer(from, request).await;
                 Ok(Reply::ReadIndex(pb::ReadIndexReply { index }))
             }
             Request::ConfirmLeader(request) => {

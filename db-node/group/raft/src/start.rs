@@ -360,7 +360,7 @@ async fn assemble(
     let raft = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| log_failed(error.to_string()))?;
     let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone(), removed);
-    let (proposer, propose) = Proposer::new(view.clone());
+    let (proposer, propose) = Proposer::new(view.clone(), Arc::clone(&followers));
     let read_index = ReadIndex::new(view.clone(), log.clone(), Arc::clone(&followers));
     let terms = Arc::new(parking_lot::Mutex::new(Terms::new(
         view.me,

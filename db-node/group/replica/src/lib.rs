@@ -10,7 +10,8 @@
 //! | `replica` | the state machine in memory, with its stores |
 //! | `handle` | the interface of a group |
 //! | `status`, `diagnostics`, `membership`, `retention` | what a member publishes; member lists; how much log it keeps |
-//! | `snapshot`, `peer`, `wal` | snapshot transfer; links between members; group commit |
+//! | `pacer` | when a batch of calls starts |
+//! | `snapshot`, `peer`, `wal` | snapshot transfer; links between members; the WAL's writer |
 //! | `machine`, `machine_version`, `log_clock` | any state machine behind one type; its version; log time |
 //! | `alarms`, `news`, `lists` | conditions that need an operator; hints for callers that wait; limits on the lists in a message |
 //! | `runtime` | the seam for deterministic simulation |
@@ -35,6 +36,8 @@ pub mod machine_version;
 pub mod membership;
 #[doc(hidden)]
 pub mod news;
+#[doc(hidden)]
+pub mod pacer;
 #[doc(hidden)]
 pub mod peer;
 #[doc(hidden)]

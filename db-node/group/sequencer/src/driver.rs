@@ -11,7 +11,8 @@ use agora_broadcast::{Input, Member, MemberId, Now, Output, ProposalId, ReadId, 
 use agora_group_replica::handle::{Failure, Query};
 use agora_group_replica::log_clock::TimeBase;
 use agora_group_replica::membership::REMOVED;
-use agora_group_replica::peer::Pacing;
+use agora_group_replica::pacer::{Pacer, until};
+use agora_group_replica::peer::{Pacing, Timers};
 use agora_group_replica::retention::{Retention, needed_after};
 use agora_group_replica::runtime::wall_clock_ms;
 use agora_machine::Timestamp;
@@ -72,7 +73,7 @@ pub(crate) struct Driver {
     backlog: Arc<Semaphore>,
     reads: HashMap<ReadId, Vec<Query>>,
     write_buffer: WriteBuffer,
-    pacing: Pacing,
+    timers: Timers,
     retime_at: Instant,
     request_pacer: Pacer,
     read_pacer: Pacer,
@@ -97,7 +98,7 @@ impl Driver {
     ) -> Self {
         let (reads, outputs) = (HashMap::new(), Vec::new());
         Driver {
-            pacing: sinks.outbox.links.timers().pacing(),
+            timers: sinks.outbox.links.timers(),
             retime_at: Instant::now(),
             request_pacer: Pacer::default(),
             read_pacer: Pacer::default(),
@@ -130,6 +131,7 @@ impl Driver {
                 // No further slot will arrive.
                 self.pending.abandon(REMOVED);
             }
+            self.note_finished_batches();
             self.sinks.status.update(&self.member, self.applied.slot(), self.sinks.outbox.dropped());
         }
         self.abandon();
@@ -145,11 +147,19 @@ impl Driver {
         }
     }
 
+    /// A batch also ends if it is refused or abandoned, so this goes by what is left.
+    fn note_finished_batches(&mut self) {
+        let left = [self.pending.requests(), self.reads.len()];
+        for (pacer, left) in [&mut self.request_pacer, &mut self.read_pacer].into_iter().zip(left) {
+            (left..pacer.in_flight()).for_each(|_| pacer.finish(Instant::now()));
+        }
+    }
+
     fn retime(&mut self) {
         if Instant::now() >= self.retime_at {
             let timers = self.sinks.outbox.links.timers();
             self.member.set_timing(Timing::for_network(timers.rtt, timers.heartbeat, timers.failure_timeout));
-            (self.pacing, self.retime_at) = (timers.pacing(), Instant::now() + RETIME_EVERY);
+            (self.timers, self.retime_at) = (timers, Instant::now() + RETIME_EVERY);
             self.retain_log();
         }
     }
@@ -165,17 +175,11 @@ impl Driver {
 
     /// Waits until there is something to do.
     async fn next(&mut self) -> Result<Option<Event>, WorkerExited> {
-        // Read before the checks below, or a gap that ends in between would be a lost wakeup.
-        let paced = [self.request_pacer.due(), self.read_pacer.due()];
-        let (may_propose, may_read) = (self.may_propose(), self.may_read());
+        let now = Instant::now();
+        let request_due = self.request_due(now).filter(|_| self.inputs.commands.waiting() > 0);
+        let read_due = self.read_due(now).filter(|_| self.inputs.queries.waiting() > 0);
         let due = self.member.next_wakeup().map(|due| self.clock.at(due));
-        let due = paced.into_iter().chain([due, self.write_buffer.deadline]).flatten().min();
-        let due = async move {
-            match due {
-                Some(due) => tokio::time::sleep_until(due).await,
-                None => std::future::pending().await,
-            }
-        };
+        let due = [due, request_due, read_due, self.write_buffer.deadline].into_iter().flatten().min();
         let Inputs { events, commands, queries, state_durable, .. } = &mut self.inputs;
         tokio::select! {
             Some(event) = events.recv() => Ok(Some(event)),
@@ -184,25 +188,25 @@ impl Driver {
                 self.sinks.log.persisted.mark_changed();
                 persisted.map(|()| None).map_err(|_| WorkerExited)
             }
-            () = commands.wait(), if may_propose => Ok(None),
-            () = queries.wait(), if may_read => Ok(None),
+            () = commands.arrival() => Ok(None),
+            () = queries.arrival() => Ok(None),
             durable = state_durable.changed() => {
                 state_durable.mark_changed();
                 durable.map(|()| None).map_err(|_| WorkerExited)
             }
-            () = due => Ok(None),
+            () = until(due) => Ok(None),
         }
     }
 
-    fn may_propose(&self) -> bool {
-        self.request_pacer.is_open(self.pacing, self.pending.requests())
+    fn request_due(&mut self, now: Instant) -> Option<Instant> {
+        self.request_pacer.due(now, self.timers, self.inputs.commands.waiting())
     }
 
     /// Keeps the readers' queue from filling. Blocking on it could deadlock, because readers wait for slots
     /// that the driver delivers.
-    fn may_read(&self) -> bool {
-        self.read_pacer.is_open(self.pacing, self.reads.len())
-            && self.sinks.readers.capacity() > Pacing::WINDOW_MAX
+    fn read_due(&mut self, now: Instant) -> Option<Instant> {
+        let due = self.read_pacer.due(now, self.timers, self.inputs.queries.waiting());
+        due.filter(|_| self.sinks.readers.capacity() > Pacing::WINDOW_MAX)
     }
 
     fn feed_inputs(&mut self, first: Option<Event>) {
@@ -271,7 +275,8 @@ impl Driver {
         if self.is_removed {
             return fail_all(self.inputs.commands.take().1, &Failure::Unavailable(REMOVED.into()));
         }
-        if !self.may_propose() {
+        let now = Instant::now();
+        if self.request_due(now).is_none_or(|due| due > now) {
             // Fail fast: the requests in flight may be stuck for as long as the network or disk is.
             if self.member.is_cut_off() {
                 fail_all(self.inputs.commands.take().1, &failure(Refused::Unavailable));
@@ -285,7 +290,7 @@ impl Driver {
         if commands.is_empty() {
             return;
         }
-        self.request_pacer.started(self.pacing.gap);
+        self.request_pacer.start(now, commands.len());
         self.last_proposal += 1;
         let proposal = ProposalId(self.last_proposal);
         self.pending.propose(proposal, responders);
@@ -294,7 +299,8 @@ impl Driver {
 
     /// Starts one read for the queued queries, if the window allows.
     fn read(&mut self) {
-        if !self.may_read() {
+        let now = Instant::now();
+        if self.read_due(now).is_none_or(|due| due > now) {
             return;
         }
         let queries = self.inputs.queries.take();
@@ -304,7 +310,7 @@ impl Driver {
         if self.is_removed {
             return fail_queries(queries, &Failure::Unavailable(REMOVED.into()));
         }
-        self.read_pacer.started(self.pacing.gap);
+        self.read_pacer.start(now, queries.len());
         self.last_read += 1;
         let read = ReadId(self.last_read);
         self.reads.insert(read, queries);
@@ -435,27 +441,6 @@ impl Clock {
     /// Converts the protocol's monotonic time to an `Instant`.
     pub(crate) fn at(self, monotonic: Duration) -> Instant {
         (self.start + monotonic).into()
-    }
-}
-
-/// Pacing of the driver's batches: a window of batches in flight, with a minimum gap between them.
-#[derive(Default)]
-struct Pacer {
-    next_at: Option<Instant>,
-}
-
-impl Pacer {
-    fn started(&mut self, gap: Duration) {
-        self.next_at = (!gap.is_zero()).then(|| Instant::now() + gap);
-    }
-
-    fn is_open(&self, pacing: Pacing, in_flight: usize) -> bool {
-        in_flight == 0 || (in_flight < pacing.window && self.due().is_none())
-    }
-
-    /// The end of the current gap, if any.
-    fn due(&self) -> Option<Instant> {
-        self.next_at.filter(|at| *at > Instant::now())
     }
 }
 

@@ -92,11 +92,19 @@ impl Harness {
         let mut answers = Vec::new();
         for _ in 0..count {
             answers.push(self.command());
-            while self.commands.capacity() < self.commands.max_capacity() {
-                tokio::task::yield_now().await;
-            }
+            self.until_proposed().await;
         }
         answers
+    }
+
+    /// Waits until the driver has the queued commands, and its pacer has let them go.
+    async fn until_proposed(&self) {
+        while self.commands.capacity() < self.commands.max_capacity() {
+            tokio::task::yield_now().await;
+        }
+        // The driver shares this thread. Its timer may fire together with the first of these, but not with the second.
+        tokio::time::sleep(agora_group_replica::pacer::WAIT_MAX).await;
+        tokio::time::sleep(Duration::from_millis(2)).await;
     }
 
     /// Reports a snapshot that covers this member's requests up to `local_seq`.
@@ -137,9 +145,7 @@ async fn a_snapshot_fails_the_requests_it_covers_and_frees_the_window() {
     }
     assert!(last.try_recv().is_err(), "it is not covered, and still in flight");
     // The window now admits the next request, so a second snapshot covers both.
-    while harness.commands.capacity() < harness.commands.max_capacity() {
-        tokio::task::yield_now().await;
-    }
+    harness.until_proposed().await;
     assert!(next.try_recv().is_err());
     harness.installed(Pacing::WINDOW_MIN as u64 + 1).await;
     let (last, next) = (last.await, next.await);

@@ -1,6 +1,9 @@
 //! The driver's command and query queues, drained in bounded batches.
 
+use std::collections::VecDeque;
+
 use agora_group_replica::handle::{Command, Query};
+use agora_group_replica::pacer::ENOUGH_CALLS;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
@@ -17,27 +20,31 @@ pub(crate) type Queries = Intake<Query>;
 
 pub(crate) struct Intake<T> {
     queue: mpsc::Receiver<T>,
-    /// Received from the queue, but not yet taken.
-    next: Option<T>,
+    /// Received from the queue, but not yet taken. At most [`ENOUGH_CALLS`].
+    next: VecDeque<T>,
 }
 
 impl<T> Intake<T> {
     pub(crate) fn new(queue: mpsc::Receiver<T>) -> Self {
-        Intake { queue, next: None }
+        Intake { queue, next: VecDeque::new() }
     }
 
-    /// Waits for a call, forever if the queue is closed. Cancel safe.
-    pub(crate) async fn wait(&mut self) {
-        if self.next.is_none() {
-            self.next = self.queue.recv().await;
+    /// Waits for a further call. It waits forever once the pacer has enough, or if the queue is closed. Cancel safe.
+    pub(crate) async fn arrival(&mut self) {
+        if self.next.len() < ENOUGH_CALLS
+            && let Some(call) = self.queue.recv().await
+        {
+            return self.next.push_back(call);
         }
-        if self.next.is_none() {
-            std::future::pending::<()>().await;
-        }
+        std::future::pending().await
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.next.len() + self.queue.len()
     }
 
     fn pop(&mut self) -> Option<T> {
-        self.next.take().or_else(|| self.queue.try_recv().ok())
+        self.next.pop_front().or_else(|| self.queue.try_recv().ok())
     }
 
     /// Closes the queue and returns all remaining calls.
@@ -58,7 +65,7 @@ impl Commands {
                 continue;
             }
             if bytes + command.len() > COMMAND_BYTES && bytes > 0 {
-                self.next = Some(Command { command, answer });
+                self.next.push_front(Command { command, answer });
                 break;
             }
             bytes += command.len();
@@ -107,8 +114,8 @@ mod tests {
             sender.try_send(command).unwrap();
             answered.push(answer);
         }
-        commands.wait().await;
-        commands.wait().await;
+        commands.arrival().await;
+        commands.arrival().await;
         assert_eq!([commands.take().0.len(), commands.take().0.len(), commands.take().0.len()], [2, 1, 1]);
         assert!(commands.take().0.is_empty());
     }

@@ -4,5 +4,6 @@ mod client;
 mod install;
 mod peer;
 mod pipeline;
+mod schedule;
 
 pub(crate) use peer::{Followers, Network};

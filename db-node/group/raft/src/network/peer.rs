@@ -12,7 +12,8 @@ use agora_proto::raft::raft_request::Body as Request;
 use futures::future::BoxFuture;
 use openraft::raft::AppendError;
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 use crate::log::store::LogStore;
 use crate::rpc::{self, Rpc};
@@ -84,7 +85,10 @@ impl Peer {
             let result = wire::append_reply(reply, prev, last)?;
             let mut acknowledged = self.follower.acknowledged.lock();
             match &result {
-                Ok(_) if *acknowledged < Some((vote, last)) => *acknowledged = Some((vote, last)),
+                Ok(_) if *acknowledged < Some((vote, last)) => {
+                    *acknowledged = Some((vote, last));
+                    *self.follower.advanced_at.lock() = Some(Instant::now());
+                }
                 Err(AppendError::HigherVote(higher)) => self.check_vote(*higher)?,
                 Err(AppendError::Conflict { .. }) if prev_was_acknowledged && acknowledged.is_some() => {
                     *acknowledged = None;
@@ -154,7 +158,19 @@ pub(crate) struct Followers {
 pub(super) struct Follower {
     /// The last entry that it has acknowledged, and to which leader.
     pub(super) acknowledged: Mutex<Option<(Vote, Option<LogId>)>>,
+    /// When that was.
+    advanced_at: Mutex<Option<Instant>>,
+    /// Ends the delay of its next append.
+    pub(super) hurry: Notify,
     pub(super) refuses_snapshots: AtomicBool,
+}
+
+impl Follower {
+    /// Higher for a follower that has acknowledged more, or the same earlier.
+    fn rank(&self) -> impl Ord + use<> {
+        let acknowledged = *self.acknowledged.lock();
+        (acknowledged.map(|(vote, last)| (vote.leader_id, last)), std::cmp::Reverse(*self.advanced_at.lock()))
+    }
 }
 
 impl Followers {
@@ -165,11 +181,51 @@ impl Followers {
         Arc::clone(by_id.entry(node).or_default())
     }
 
+    /// Whether the leader and the followers that are ahead of this one are a majority. It counts learners too, so it
+    /// can be wrong during a membership change. The entry is then late, and [`Followers::hurry_all`] sends it to all.
+    pub(super) fn is_spare(&self, follower: &Follower) -> bool {
+        let (by_id, rank) = (self.by_id.lock(), follower.rank());
+        let others = || by_id.values().filter(|other| Arc::strong_count(other) > 1);
+        others().filter(|other| other.rank() > rank).count() >= others().count().div_ceil(2)
+    }
+
+    /// Sends a follower what it lacks at once.
+    pub(crate) fn hurry(&self, node: NodeId) {
+        self.by_id.lock().get(&node).inspect(|follower| follower.hurry.notify_one());
+    }
+
+    pub(crate) fn hurry_all(&self) {
+        self.by_id.lock().values().for_each(|follower| follower.hurry.notify_one());
+    }
+
     /// Whether the leader is backing off from a node that has refused a snapshot.
     pub(crate) fn refuses_snapshots(&self, node: NodeId) -> bool {
         self.by_id
             .lock()
             .get(&node)
             .is_some_and(|follower| follower.refuses_snapshots.load(Ordering::Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_followers_that_are_furthest_and_got_there_first_make_the_quorum() {
+        let (followers, now) = (Followers::default(), Instant::now());
+        let all = [1, 2, 3, 4].map(|member| followers.get(NodeId::new(member, 1)));
+        let spares = || all.each_ref().map(|follower| followers.is_spare(follower));
+        let acknowledge = |follower: usize, index, after_ms| {
+            let last = wire::log_id(pb::LogId { index, ..pb::LogId::default() });
+            *all[follower].acknowledged.lock() = Some((wire::vote(pb::Vote::default()), Some(last)));
+            *all[follower].advanced_at.lock() = Some(now + Duration::from_millis(after_ms));
+        };
+        assert_eq!(spares(), [false; 4]);
+        [(3, 1), (1, 2), (0, 3), (2, 4)].into_iter().for_each(|(follower, ms)| acknowledge(follower, 7, ms));
+        assert_eq!(spares(), [true, false, true, false]);
+        // The fastest one has died.
+        [(1, 10), (2, 16)].into_iter().for_each(|(follower, ms)| acknowledge(follower, 8, ms));
+        assert_eq!(spares(), [true, false, false, true]);
     }
 }

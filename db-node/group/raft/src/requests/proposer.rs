@@ -14,7 +14,8 @@ use openraft::impls::ProgressResponder;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::window::{Slot, Window};
+use super::window::{Slot, Turn, Window};
+use crate::network::Followers;
 use crate::types::{Batch, Responses};
 use crate::view::{Leader, View};
 
@@ -25,6 +26,9 @@ const ENTRY_COMMANDS: usize = 2048;
 const ENTRY_BYTES: usize = 1 << 20;
 /// How often abandoned proposals are dropped while the window is blocked.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
+/// An entry is late once it takes this much longer than a round trip, and twice as long as the one before. The spare
+/// followers then get it too.
+const LATE_AFTER: Duration = Duration::from_millis(5);
 /// How long a deposed leader waits to learn that an entry has committed.
 pub(crate) const DEPOSED_GRACE: Duration = Duration::from_millis(50);
 
@@ -56,10 +60,10 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     /// A proposer, and its task, which ends when all clones of the proposer are dropped.
-    pub(crate) fn new(view: View) -> (Proposer, impl Future<Output = ()>) {
+    pub(crate) fn new(view: View, followers: Arc<Followers>) -> (Proposer, impl Future<Output = ()>) {
         let (queue, waiting) = mpsc::channel(PROPOSALS_MAX);
         let window = Window::new(view.links.clone());
-        (Proposer { queue, window: Arc::clone(&window) }, run(view, waiting, window))
+        (Proposer { queue, window: Arc::clone(&window) }, run(view, followers, waiting, window))
     }
 
     /// Drains the entries in flight, and blocks new ones until the permit is dropped.
@@ -78,14 +82,19 @@ impl Proposer {
     }
 }
 
-async fn run(view: View, mut waiting: mpsc::Receiver<Proposal>, window: Arc<Window>) {
+async fn run(
+    view: View,
+    followers: Arc<Followers>,
+    mut waiting: mpsc::Receiver<Proposal>,
+    window: Arc<Window>,
+) {
     let mut next = VecDeque::new();
     loop {
         if next.is_empty() {
             let Some(first) = waiting.recv().await else { return };
             next.push_back(first);
         }
-        let Some(slot) = slot(&window, &mut next, &mut waiting).await else { return };
+        let Some(turn) = turn(&window, &mut next, &mut waiting).await else { return };
         let mut proposals = Vec::new();
         let (mut commands, mut bytes) = (0, 0);
         while commands < ENTRY_COMMANDS
@@ -100,23 +109,22 @@ async fn run(view: View, mut waiting: mpsc::Receiver<Proposal>, window: Arc<Wind
             }
         }
         if !proposals.is_empty() {
-            propose(&view, proposals, slot).await;
+            propose(&view, &followers, proposals, turn.start(commands)).await;
         }
     }
 }
 
-/// Waits for a slot in the window, which takes long without a quorum. Meanwhile it drops abandoned proposals,
+/// Waits for a turn in the window, which takes long without a quorum. Meanwhile it drops abandoned proposals,
 /// which would otherwise hold memory and be executed late.
-async fn slot(
+async fn turn(
     window: &Arc<Window>,
     next: &mut VecDeque<Proposal>,
     waiting: &mut mpsc::Receiver<Proposal>,
-) -> Option<Slot> {
-    let slot = window.slot();
-    tokio::pin!(slot);
+) -> Option<Turn> {
     loop {
-        if let Ok(slot) = timeout(PRUNE_INTERVAL, &mut slot).await {
-            return slot;
+        let turn = window.turn(waiting, next, |proposal| proposal.commands.len());
+        if let Ok(turn) = timeout(PRUNE_INTERVAL, turn).await {
+            return turn;
         }
         next.retain(|proposal| !proposal.answer.is_closed());
         while next.len() < PROPOSALS_MAX
@@ -129,7 +137,7 @@ async fn slot(
     }
 }
 
-async fn propose(view: &View, mut proposals: Vec<Proposal>, slot: Slot) {
+async fn propose(view: &View, followers: &Arc<Followers>, mut proposals: Vec<Proposal>, slot: Slot) {
     let Some(term) = view.leads_in() else { return answer_all(proposals, || Proposed::NotLeader) };
     let commands: Vec<Bytes> = match proposals.as_mut_slice() {
         [only] => only.commands.clone(),
@@ -142,6 +150,8 @@ async fn propose(view: &View, mut proposals: Vec<Proposal>, slot: Slot) {
         return answer_all(proposals, || Proposed::NotLeader);
     };
     let (mut changes, me) = (view.leader_changes(), view.me);
+    let late_after = (2 * slot.last_took()).max(view.links.timers().rtt + LATE_AFTER);
+    let followers = Arc::clone(followers);
     runtime::spawn(async move {
         // A deposed leader may not learn the outcome for a long time, so let the caller retry.
         let deposed = async {
@@ -149,6 +159,14 @@ async fn propose(view: &View, mut proposals: Vec<Proposal>, slot: Slot) {
             let another = |now: &Leader| now.node.is_some_and(|node| node != me);
             let _ = changes.wait_for(|now| now.term > term || now.term == term && another(now)).await;
             sleep(DEPOSED_GRACE).await;
+        };
+        let written = async {
+            let mut written = std::pin::pin!(written);
+            if let Ok(outcome) = timeout(late_after, &mut written).await {
+                return outcome;
+            }
+            followers.hurry_all();
+            written.await
         };
         let outcome = runtime::select! {
             outcome = written => outcome.ok(),

@@ -70,7 +70,7 @@ impl ReadIndex {
 
     async fn ask_leader(&self, leader: NodeId, request: pb::ReadIndex) -> Option<u64> {
         if leader == self.view.me {
-            return self.answer(request).await;
+            return self.index_for(request).await;
         }
         match self.view.links.request(leader, Request::ReadIndex(request)).await {
             Ok(Reply::ReadIndex(reply)) => reply.index,
@@ -113,8 +113,15 @@ impl ReadIndex {
         is_majority(membership, &quorum).then_some(quorum)
     }
 
+    /// The index for a follower, which also gets at once what it lacks to reach it.
+    pub(crate) async fn answer(&self, follower: NodeId, request: pb::ReadIndex) -> Option<u64> {
+        let index = self.index_for(request).await;
+        self.followers.hurry(follower);
+        index
+    }
+
     /// The index for a reader, if this node leads. The reader's own quorum counts only for this leadership and this membership.
-    pub(crate) async fn answer(&self, request: pb::ReadIndex) -> Option<u64> {
+    async fn index_for(&self, request: pb::ReadIndex) -> Option<u64> {
         // The reader would count a voter whose disk was rolled back.
         let are_all_intact = self.followers.rolled_back.lock().is_empty();
         if let Some(vote) = request.leader.map(wire::vote).filter(|_| are_all_intact) {

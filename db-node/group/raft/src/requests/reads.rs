@@ -6,6 +6,7 @@
 //! Queries run speculatively during the round. The results are released only if their state had reached the
 //! read index: it then held every write acknowledged before the queries arrived, and nothing uncommitted.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -82,19 +83,20 @@ impl Reads {
             };
             let Some(first) = first else { break };
             let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
-            let slot = window.slot().await;
-            if !queries.is_empty() {
+            let mut waiting = VecDeque::from([first]);
+            let turn = window.turn(&mut queries, &mut waiting, |_| 1).await;
+            if waiting.len() + queries.len() > 1 {
                 for _ in 0..BATCHING_YIELDS {
                     tokio::task::yield_now().await;
                 }
             }
-            let mut batch = vec![first];
+            let mut batch = Vec::from(waiting);
             while batch.len() < BATCH
                 && let Ok(next) = queries.try_recv()
             {
                 batch.push(next);
             }
-            let reads = self.clone();
+            let (reads, slot) = (self.clone(), turn.map(|turn| turn.start(batch.len())));
             runtime::spawn(async move {
                 let ready = reads.read_barrier(&batch, slot).await;
                 drop(permit);

@@ -1,56 +1,91 @@
-//! A window of batches in flight, paced by the round-trip time.
+//! The batches in flight, which a [`Pacer`] bounds and spaces.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_group_replica::pacer::{ENOUGH_CALLS, Pacer, until};
 use agora_group_replica::peer::{Links, Pacing};
+use agora_group_replica::runtime;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::Instant;
 
-/// On a shorter path, a second batch would save less time than its messages and fsyncs take.
-const PIPELINED_FROM: Duration = Duration::from_millis(1);
-/// There, a batch waits for the previous one, unless that is stuck for this long.
-const LAN_GAP: Duration = Duration::from_millis(25);
+/// The right to start a batch.
+pub(crate) struct Turn {
+    window: Arc<Window>,
+    _permit: OwnedSemaphorePermit,
+}
 
 /// A batch is in flight while this lives.
-pub(crate) type Slot = OwnedSemaphorePermit;
+pub(crate) struct Slot(Turn);
+
+impl Turn {
+    pub(crate) fn start(self, calls: usize) -> Slot {
+        self.window.pacer.lock().start(Instant::now(), calls);
+        Slot(self)
+    }
+}
+
+impl Slot {
+    /// How long the batch before it took.
+    pub(crate) fn last_took(&self) -> Duration {
+        self.0.window.pacer.lock().last_took()
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.window.pacer.lock().finish(Instant::now());
+        self.0.window.finished.notify_waiters();
+    }
+}
 
 pub(crate) struct Window {
     links: Links,
-    /// Under a smaller window, each batch takes several.
-    slots: Arc<Semaphore>,
-    next_at: Mutex<Instant>,
+    pacer: Mutex<Pacer>,
+    finished: Notify,
+    /// One for each batch in flight, so that they can be drained.
+    permits: Arc<Semaphore>,
 }
 
 impl Window {
     pub(crate) fn new(links: Links) -> Arc<Window> {
-        Arc::new(Window {
-            links,
-            slots: Arc::new(Semaphore::new(Pacing::WINDOW_MAX)),
-            next_at: Mutex::new(Instant::now()),
+        let permits = Arc::new(Semaphore::new(Pacing::WINDOW_MAX));
+        Arc::new(Window { links, pacer: Mutex::default(), finished: Notify::new(), permits })
+    }
+
+    /// Waits until the next batch may start, and meanwhile moves arrivals from `queue` to `waiting`. Each of them holds
+    /// `calls`. Cancel safe. Only one task may call it.
+    pub(crate) async fn turn<T>(
+        self: &Arc<Self>,
+        queue: &mut mpsc::Receiver<T>,
+        waiting: &mut VecDeque<T>,
+        calls: fn(&T) -> usize,
+    ) -> Option<Turn> {
+        loop {
+            let (finished, now, timers) = (self.finished.notified(), Instant::now(), self.links.timers());
+            let count = waiting.iter().take(ENOUGH_CALLS).map(calls).sum::<usize>() + queue.len();
+            let due = self.pacer.lock().due(now, timers, count);
+            if due.is_some_and(|due| due <= now) {
+                break;
+            }
+            runtime::select! {
+                () = finished => {},
+                () = until(due) => {},
+                Some(arrival) = queue.recv(), if count < ENOUGH_CALLS && waiting.len() < ENOUGH_CALLS => {
+                    waiting.push_back(arrival);
+                },
+            }
+        }
+        Some(Turn {
+            window: Arc::clone(self),
+            _permit: Arc::clone(&self.permits).acquire_owned().await.ok()?,
         })
     }
 
-    /// Waits until the next batch may start: at once if none is in flight.
-    pub(crate) async fn slot(&self) -> Option<Slot> {
-        let timers = self.links.timers();
-        let (pacing, next_at) = (timers.pacing(), *self.next_at.lock());
-        if next_at > Instant::now() {
-            drop(timeout_at(next_at, self.drain()).await);
-        }
-        let slot = self.acquire(Pacing::WINDOW_MAX / pacing.window).await;
-        let gap = if timers.rtt < PIPELINED_FROM { LAN_GAP } else { pacing.gap };
-        *self.next_at.lock() = Instant::now() + gap;
-        slot
-    }
-
     /// Waits until no batch is in flight, and lets none start while the result lives.
-    pub(crate) async fn drain(&self) -> Option<Slot> {
-        self.acquire(Pacing::WINDOW_MAX).await
-    }
-
-    async fn acquire(&self, slots: usize) -> Option<Slot> {
-        Arc::clone(&self.slots).acquire_many_owned(u32::try_from(slots).ok()?).await.ok()
+    pub(crate) async fn drain(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.permits).acquire_many_owned(u32::try_from(Pacing::WINDOW_MAX).ok()?).await.ok()
     }
 }
