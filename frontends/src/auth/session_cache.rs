@@ -4,8 +4,10 @@
 //! token costs a query even if it is invalid.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Instant;
 
+use agora_proto::common::ItemId;
 use agora_proto::limits::SESSION_KNOWN;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -14,6 +16,8 @@ use crate::auth::token::Token;
 
 /// Entries per generation.
 const GENERATION_MAX: usize = 65_536;
+/// The items of a larger cart are not remembered.
+const CART_ITEMS_MAX: usize = 8;
 
 #[derive(Default)]
 pub struct SessionCache(Mutex<Generations>);
@@ -25,21 +29,43 @@ struct Generations {
     previous: HashMap<Bytes, Session>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Session {
     /// `None` if the session has another role, or this use may not have been recorded.
     user: Option<u64>,
     checked: Instant,
+    /// What this frontend last saw in its cart.
+    cart: Option<Arc<[ItemId]>>,
+}
+
+impl Generations {
+    fn get_mut(&mut self, session: &Bytes) -> Option<&mut Session> {
+        self.current.get_mut(session).or_else(|| self.previous.get_mut(session))
+    }
 }
 
 impl SessionCache {
     /// Caches a valid session. Pass `user` only if its use at `checked` is recorded, or need not be.
     pub fn insert(&self, session: &Token, user: Option<u64>, checked: Instant) {
-        let mut cache = self.0.lock();
+        let (session, mut cache) = (session.hash(), self.0.lock());
+        let cart = cache.get_mut(&session).and_then(|known| known.cart.take());
         if cache.current.len() >= GENERATION_MAX {
             cache.previous = std::mem::take(&mut cache.current);
         }
-        cache.current.insert(session.hash(), Session { user, checked });
+        cache.current.insert(session, Session { user, checked, cart });
+    }
+
+    /// Remembers the items in the cart of a session that is cached.
+    pub fn note_cart(&self, session: &Token, items: &[ItemId]) {
+        let (session, mut cache) = (session.hash(), self.0.lock());
+        if let Some(known) = cache.get_mut(&session) {
+            known.cart = (1..=CART_ITEMS_MAX).contains(&items.len()).then(|| items.into());
+        }
+    }
+
+    /// The items that are likely to be in the session's cart.
+    pub fn cart(&self, session: &Token) -> Vec<ItemId> {
+        self.find(session).and_then(|known| known.cart).map_or_else(Vec::new, |items| items.to_vec())
     }
 
     /// Whether the token was valid at its last lookup.
@@ -60,8 +86,8 @@ impl SessionCache {
     }
 
     fn find(&self, session: &Token) -> Option<Session> {
-        let (session, cache) = (session.hash(), self.0.lock());
-        cache.current.get(&session).or_else(|| cache.previous.get(&session)).copied()
+        let (session, mut cache) = (session.hash(), self.0.lock());
+        cache.get_mut(&session).cloned()
     }
 }
 
@@ -94,6 +120,20 @@ mod tests {
         assert!(!sessions.contains(&once));
         let cache = sessions.0.lock();
         assert!(cache.current.len() + cache.previous.len() <= 2 * GENERATION_MAX);
+    }
+
+    #[test]
+    fn a_small_cart_is_remembered_for_as_long_as_its_session() {
+        let (sessions, session) = (SessionCache::default(), token(1));
+        let items = Vec::from_iter((0..=CART_ITEMS_MAX as u64).map(|number| ItemId { category: 1, number }));
+        sessions.note_cart(&session, &items[..2]);
+        assert_eq!(sessions.cart(&session), []);
+        sessions.insert(&session, Some(1), Instant::now());
+        sessions.note_cart(&session, &items[..2]);
+        sessions.insert(&session, Some(1), Instant::now());
+        assert_eq!(sessions.cart(&session), items[..2]);
+        sessions.note_cart(&session, &items);
+        assert_eq!(sessions.cart(&session), []);
     }
 
     #[test]

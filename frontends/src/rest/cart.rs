@@ -2,6 +2,7 @@
 //! product database for each response.
 
 use std::collections::HashMap;
+use std::pin::pin;
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
@@ -9,6 +10,7 @@ use agora_proto::v1::customer::{self, AddToCart, ClearCart, GetCart, RemoveFromC
 use agora_proto::v1::product::DescribedItem;
 use axum::Json;
 use axum::http::StatusCode;
+use futures::future::{Either, maybe_done, select};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
@@ -97,8 +99,26 @@ pub async fn show(
     let get = customer::query::Body::GetCart(GetCart { token_hash: token.hash() });
     let cart = async {
         query?;
-        let cart = expected!(customer::Cart, context.databases.query_customer(context.deadline, get).await?)?;
-        with_items(&context, &context.databases, cart, None).await
+        // The two reads need no order, so the likely items are read beside the lines.
+        let likely = context.sessions.cart(&token);
+        let mut items = pin!(maybe_done(async {
+            match likely.as_slice() {
+                [] => Ok(Vec::new()),
+                ids => lookup::by_ids(&context.databases, context.deadline, ids.to_vec()).await,
+            }
+        }));
+        let lines = pin!(context.databases.query_customer(context.deadline, get));
+        let cart = match select(lines, items.as_mut()).await {
+            Either::Left((cart, _)) => cart,
+            Either::Right(((), lines)) => lines.await,
+        };
+        let (cart, mut seen) = (expected!(customer::Cart, cart?)?, Vec::new());
+        // A cart that was emptied meanwhile must not wait for a product database that is down.
+        if cart.lines.iter().filter_map(|line| line.item).any(|id| likely.contains(&id)) {
+            items.as_mut().await;
+            seen = items.take_output().transpose()?.unwrap_or_default();
+        }
+        with_items(&context, &context.databases, &token, cart, seen).await
     };
     context.in_session(&token, cart).await.map(Json)
 }
@@ -135,7 +155,7 @@ pub async fn add(
         available: item.as_ref().and_then(|found| found.item.as_ref()).map(|item| item.quantity),
     });
     let added = context.execute_as(&caller, idempotency, command).await?;
-    changed(&context, expected!(customer::Cart, added)?, item).await
+    changed(&context, &caller.token, expected!(customer::Cart, added)?, item).await
 }
 
 /// Take units of an item out of the cart.
@@ -173,7 +193,7 @@ pub async fn remove(
         quantity,
     });
     let removed = context.execute_as(&caller, idempotency, command).await?;
-    changed(&context, expected!(customer::Cart, removed)?, None).await
+    changed(&context, &caller.token, expected!(customer::Cart, removed)?, None).await
 }
 
 /// Empty the session's cart, and the saved cart.
@@ -199,26 +219,28 @@ pub async fn clear(
 /// nothing happened.
 async fn changed(
     context: &Context,
+    token: &Token,
     cart: customer::Cart,
     seen: Option<DescribedItem>,
 ) -> Result<Json<Cart>, Problem> {
-    with_items(context, &context.databases.patient(), cart, seen)
+    with_items(context, &context.databases.patient(), token, cart, Vec::from_iter(seen))
         .await
         .map(Json)
         .map_err(|_| Problem::outcome_unknown())
 }
 
-/// Joins the cart with its items. `seen` was already read by this request, which saves the query for most
+/// Joins the cart with its items. This request has read some `items` already, which saves the query for most
 /// carts.
 async fn with_items(
     context: &Context,
     databases: &Databases,
+    token: &Token,
     cart: customer::Cart,
-    seen: Option<DescribedItem>,
+    mut items: Vec<DescribedItem>,
 ) -> Result<Cart, Problem> {
-    let mut items: Vec<DescribedItem> = seen.into_iter().collect();
-    let is_seen = |id: &ItemId| items.iter().any(|item| id_of(item) == Some(*id));
-    let ids: Vec<ItemId> = cart.lines.iter().filter_map(|line| line.item).filter(|id| !is_seen(id)).collect();
+    let mut ids: Vec<ItemId> = cart.lines.iter().filter_map(|line| line.item).collect();
+    context.sessions.note_cart(token, &ids);
+    ids.retain(|id| items.iter().all(|item| id_of(item) != Some(*id)));
     if !ids.is_empty() {
         items.extend(lookup::by_ids(databases, context.deadline, ids).await?);
     }
