@@ -1,5 +1,6 @@
 //! Passwords and session tokens.
 
+mod courtesy;
 pub mod jwt;
 pub mod key_cache;
 pub mod passwords;

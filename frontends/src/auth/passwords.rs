@@ -11,7 +11,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agora_proto::credential::prepare_password;
 use agora_proto::key_hash;
@@ -25,6 +25,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::auth::courtesy::Courtesy;
 use crate::limits::concurrency::{ConcurrencyLimit, Permit};
 use crate::limits::rate::Client;
 use crate::problem::Problem;
@@ -66,8 +67,10 @@ impl fmt::Debug for Password {
 /// The hashing pool.
 pub struct Passwords {
     argon2: Argon2<'static>,
-    /// At normal priority: a lower one starves logins on a busy host. Their number bounds their CPU share.
+    /// At normal priority: a lower one starves logins on a busy host. Their number and `courtesy` bound their CPU
+    /// share.
     threads: ThreadPool,
+    courtesy: Arc<Courtesy>,
     buffers: BufferPool,
     concurrency: usize,
     running: Arc<Semaphore>,
@@ -115,6 +118,7 @@ impl Passwords {
         Ok(Passwords {
             argon2,
             threads,
+            courtesy: Arc::default(),
             buffers,
             concurrency,
             running: Arc::new(Semaphore::new(concurrency)),
@@ -180,10 +184,12 @@ impl Passwords {
         };
         let permits = timeout(WAIT_MAX, permits).await.map_err(|_| full())?.map_err(|_| full())?;
         // The job owns the permits, because cancelling the caller does not free the thread.
-        let (done, result) = oneshot::channel();
+        let ((done, result), courtesy) = (oneshot::channel(), Arc::clone(&self.courtesy));
         self.threads.spawn(move || {
             let _permits: (Permit, [OwnedSemaphorePermit; 2]) = (admitted, permits);
+            let began = Instant::now();
             done.send(work()).ok();
+            std::thread::sleep(courtesy.pause_after(began.elapsed()));
         });
         match result.await {
             Ok(Ok(done)) => Ok(done),
