@@ -10,7 +10,7 @@ use rustls::ServerConfig;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
@@ -25,6 +25,9 @@ const GRPC: &[u8] = b"h2";
 const HTTP: &[u8] = b"http/1.1";
 const LINGER: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Connections that wait to be accepted. Overloaded clients open many at once, and one that finds no room waits a second
+/// for TCP to try again. The default is only 128.
+const BACKLOG: u32 = 4096;
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 impl HostPort {
@@ -49,9 +52,17 @@ impl HostPort {
     }
 }
 
+fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A restarted server must not wait for the connections of its predecessor to time out.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
 async fn bind(address: &HostPort) -> io::Result<TcpListener> {
     for candidate in address.resolve().await? {
-        match TcpListener::bind(candidate).await {
+        match listen_on(candidate) {
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}
             bound => return bound,
         }
