@@ -125,7 +125,7 @@ impl Default for Log {
     fn default() -> Self {
         Log {
             keep_slots: 100_000,
-            keep_mebibytes: 64,
+            keep_mebibytes: 16,
             product: LogStore::default(),
             max_cluster_version: None,
         }
