@@ -188,8 +188,11 @@ impl Passwords {
         self.threads.spawn(move || {
             let _permits: (Permit, [OwnedSemaphorePermit; 2]) = (admitted, permits);
             let began = Instant::now();
-            done.send(work()).ok();
-            std::thread::sleep(courtesy.pause_after(began.elapsed()));
+            let outcome = work();
+            // A stored hash that can't be parsed fails at once, and must not pass for a fast hash.
+            let pause = if outcome.is_ok() { courtesy.pause_after(began.elapsed()) } else { Duration::ZERO };
+            done.send(outcome).ok();
+            std::thread::sleep(pause);
         });
         match result.await {
             Ok(Ok(done)) => Ok(done),

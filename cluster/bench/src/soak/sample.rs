@@ -35,7 +35,8 @@ pub struct SoakArgs {
     /// Log slots retained for the node that is down.
     #[arg(long, value_name = "SLOTS", default_value_t = Log::default().keep_slots, value_parser = clap::value_parser!(u64).range(1..))]
     pub keep_log: u64,
-    #[arg(skip = (Log::default().keep_mebibytes as u64) << 20)]
+    // Above `log.keep_mebibytes`, since the WAL is freed in whole segments and the state store compacts late.
+    #[arg(skip = 64_u64 << 20)]
     pub keep_log_bytes: u64,
     #[command(flatten)]
     pub output: Output,

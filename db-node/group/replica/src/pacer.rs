@@ -54,7 +54,7 @@ impl Pacer {
         }
         let Finished { at, took, calls } =
             self.last.unwrap_or(Finished { at: now, took: Duration::ZERO, calls: 0 });
-        let queueing = took.saturating_sub(self.usual.unwrap_or_default());
+        let queueing = took.saturating_sub(self.usual.unwrap_or_default().max(timers.rtt));
         let wait = (queueing * WAIT_PER_QUEUEING).min(WAIT_MAX);
         Some(match self.in_flight.back() {
             None if waiting >= calls.min(ENOUGH_CALLS) => now,
@@ -77,6 +77,11 @@ impl Pacer {
         let risen = |usual: Duration| usual + took.saturating_sub(usual) / USUAL_BATCHES;
         self.usual = Some(self.usual.map_or(took, risen).min(took));
         self.last = Some(Finished { at: now, took, calls: calls + self.waiting });
+    }
+
+    /// Forgets the newest batch, which was refused. Its time says nothing about the group.
+    pub fn cancel(&mut self) {
+        self.in_flight.pop_back();
     }
 
     pub fn in_flight(&self) -> usize {
@@ -149,6 +154,18 @@ mod tests {
     #[test]
     fn a_disk_that_stays_slow_is_not_taken_for_a_queue() {
         assert_eq!(wait_ms([(1, 2)].into_iter().chain(std::iter::repeat_n((6, 12), 1000)), 1), 0);
+    }
+
+    #[test]
+    fn neither_a_refusal_nor_a_longer_path_makes_batches_look_queued() {
+        let mut pacer = Pacer::default();
+        pacer.start(Instant::now(), 1);
+        pacer.cancel();
+        let now = run(&mut pacer, [(6, 5)]);
+        assert_eq!(pacer.due(now, path(0), 1), Some(now));
+        let now = run(&mut pacer, [(6, 60)]);
+        pacer.start(now, 6);
+        assert_eq!(pacer.due(now, path(60), 1), Some(now + path(60).pacing().gap));
     }
 
     #[test]

@@ -147,7 +147,7 @@ impl Driver {
         }
     }
 
-    /// A batch also ends if it is refused or abandoned, so this goes by what is left.
+    /// A batch also ends if a snapshot covers it or it is abandoned, so this goes by what is left.
     fn note_finished_batches(&mut self) {
         let left = [self.pending.requests(), self.reads.len()];
         for (pacer, left) in [&mut self.request_pacer, &mut self.read_pacer].into_iter().zip(left) {
@@ -353,9 +353,13 @@ impl Driver {
                     }
                 }
                 Output::Proposed { proposal, request } => self.pending.proposed(proposal, request),
-                Output::ProposalRefused { proposal, why } => self.pending.refused(proposal, &failure(why)),
+                Output::ProposalRefused { proposal, why } => {
+                    self.request_pacer.cancel();
+                    self.pending.refused(proposal, &failure(why));
+                }
                 Output::ReadReady { read, slot } => self.answer_queries(read, slot)?,
                 Output::ReadRefused { read, why } => {
+                    self.read_pacer.cancel();
                     fail_queries(self.reads.remove(&read).unwrap_or_default(), &failure(why));
                 }
                 Output::Incarnation(incarnation) => {

@@ -14,7 +14,7 @@ use openraft::impls::ProgressResponder;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::window::{Slot, Turn, Window};
+use super::window::{Turn, Window};
 use crate::network::Followers;
 use crate::types::{Batch, Responses};
 use crate::view::{Leader, View};
@@ -109,7 +109,7 @@ async fn run(
             }
         }
         if !proposals.is_empty() {
-            propose(&view, &followers, proposals, turn.start(commands)).await;
+            propose(&view, &followers, proposals, turn).await;
         }
     }
 }
@@ -137,12 +137,13 @@ async fn turn(
     }
 }
 
-async fn propose(view: &View, followers: &Arc<Followers>, mut proposals: Vec<Proposal>, slot: Slot) {
+async fn propose(view: &View, followers: &Arc<Followers>, mut proposals: Vec<Proposal>, turn: Turn) {
     let Some(term) = view.leads_in() else { return answer_all(proposals, || Proposed::NotLeader) };
     let commands: Vec<Bytes> = match proposals.as_mut_slice() {
         [only] => only.commands.clone(),
         several => several.iter().flat_map(|proposal| proposal.commands.iter().cloned()).collect(),
     };
+    let slot = turn.start(commands.len());
     let batch = Batch { time_ms: view.now_ms(), commands: commands.into() };
     let (responder, written) = ProgressResponder::complete_only();
     let Ok(()) = view.raft.client_write_ff(batch, Some(responder)).await else {
