@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::{PROGRAM, text};
+use crate::common::{PROGRAM, text, until};
 use crate::tool::Tool;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -372,11 +372,20 @@ fn load_is_interleaved_with_another_size_and_log_under_background_writes() {
 }
 
 #[test]
-fn at_a_fixed_rate_every_call_that_was_due_counts() {
+fn at_a_fixed_rate_every_call_that_was_due_counts_and_logins_beside_count_apart() {
     let load = ["load", "--target", "customer", "--clients", "4", "--warmup", "0", "--seconds", "1"];
-    let report = bench(&[&load[..], &["--rate", "100"]].concat());
-    let [ops, errors] = ["ops", "errors"].map(|figure| report[figure].as_u64().unwrap());
-    assert_eq!(ops + errors, 100, "{report}");
+    // A stall may last for a whole run.
+    until("a login beside the load is answered", || {
+        let report = bench(&[&load[..], &["--rate", "100", "--logins-beside", "1"]].concat());
+        let [ops, errors, logins] =
+            ["ops", "errors", "logins_beside"].map(|figure| report[figure].as_u64().unwrap());
+        let kinds = report["error_kinds"].as_object().unwrap().iter();
+        let of_logins = kinds.filter(|(kind, _)| kind.starts_with("background login: "));
+        let failed_logins: u64 = of_logins.map(|(_, count)| count.as_u64().unwrap()).sum();
+        assert_eq!(ops + errors - failed_logins, 100, "{report}");
+        assert!(report["writes_beside"].is_null(), "{report}");
+        logins > 0
+    });
 }
 
 #[test]

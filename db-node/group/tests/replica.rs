@@ -1,14 +1,15 @@
-//! Durability of a replica across reopening, compaction and snapshot installs.
+//! Durability of a replica across reopening, compaction and snapshot installs, and what it serves meanwhile.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::{Counters, add, number};
-use agora_group::{MachineKind, Replica, ReplicaError};
+use crate::support::{Counters, INDEX_BUILT, NEEDS_INDEX, add, number};
+use agora_group::{Failure, MachineKind, Query, Replica, ReplicaError};
 use agora_machine::{Record, StateMachine, Timestamp};
 use agora_storage::{Compaction, Directory, Identity, StateStore};
+use tokio::sync::oneshot;
 
 fn state(path: &Path) -> StateStore {
     let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
@@ -199,6 +200,33 @@ fn a_snapshot_is_isolated_from_later_commands() {
     assert_eq!((position, state.checksum()), before);
     assert_ne!(replica.checksum().1, before.1);
     assert_eq!(value(&replica, "a"), 2);
+}
+
+#[test]
+fn while_an_index_is_built_only_the_queries_that_need_it_are_unavailable() {
+    let root = tempfile::tempdir().unwrap();
+    let replica = open(root.path());
+    // The values of one batch of queries, with `None` for an unavailable one.
+    let ask = |names: [&'static str; 3]| {
+        let mut queries = Vec::new();
+        let answers = names.map(|name| {
+            let (answer, answered) = oneshot::channel();
+            queries.push(Query { query: name.into(), answer });
+            answered
+        });
+        replica.answer(Timestamp(0), queries);
+        answers.map(|mut answered| match answered.try_recv().unwrap() {
+            Ok(response) => Some(number(&response)),
+            Err(Failure::Unavailable(_)) => None,
+            Err(failure) => panic!("{failure}"),
+        })
+    };
+    assert_eq!(ask(["a", NEEDS_INDEX, "b"]), [Some(0), None, Some(0)]);
+    let writes = [add("a", 1), add(NEEDS_INDEX, 2), add("b", 3)].map(|command| (Timestamp(1), command));
+    replica.apply(&writes, b"p1".to_vec()).unwrap();
+    assert_eq!(ask(["a", NEEDS_INDEX, "b"]), [Some(1), None, Some(3)]);
+    replica.apply(&[(Timestamp(2), add(INDEX_BUILT, 1))], b"p2".to_vec()).unwrap();
+    assert_eq!(ask(["a", NEEDS_INDEX, "b"]), [Some(1), Some(2), Some(3)]);
 }
 
 #[test]

@@ -91,6 +91,40 @@ async fn cart_changes_are_bounded_by_stock_and_contents() {
 }
 
 #[tokio::test]
+async fn a_cart_is_current_though_it_changed_since_this_frontend_saw_it() {
+    let cluster = shared();
+    let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
+    let category = category();
+    let offer = async || seller.sell(lamp(category)).await;
+    let (repriced, dropped, withdrawn, added) = (offer().await, offer().await, offer().await, offer().await);
+    for item in [&repriced, &dropped, &withdrawn] {
+        buyer.add_to_cart(item, 1).await;
+    }
+    assert_eq!(buyer.api.get("/cart").await.ok(200)["total"], "37.50");
+
+    let elsewhere = buyer.api.at(&cluster.buyers[1]);
+    elsewhere.delete(&format!("/cart/items/{dropped}")).await.ok(200);
+    elsewhere.post("/cart/items", json!({"item_id": added, "quantity": 2})).await.ok(200);
+    let reprice = seller.api.call("PATCH", &format!("/items/{repriced}")).json(json!({"price": "2.00"}));
+    reprice.send().await.ok(200);
+    seller.api.delete(&format!("/items/{withdrawn}")).await.ok(204);
+    let lines = json!([
+        {"item_id": repriced, "name": "Lamp", "price": "2.00", "quantity": 1, "available": 10},
+        {"item_id": withdrawn, "name": "(no longer available)", "price": "0.00", "quantity": 1, "available": 0},
+        {"item_id": added, "name": "Lamp", "price": "12.50", "quantity": 2, "available": 10},
+    ]);
+    let cart = buyer.api.get("/cart").await.ok(200);
+    assert_eq!((&cart["lines"], &cart["total"]), (&lines, &json!("27.00")));
+
+    // None of the items that this frontend saw is left.
+    elsewhere.delete("/cart").await.ok(204);
+    elsewhere.post("/cart/items", json!({"item_id": dropped, "quantity": 3})).await.ok(200);
+    let line = json!({"item_id": dropped, "name": "Lamp", "price": "12.50", "quantity": 3, "available": 10});
+    let cart = buyer.api.get("/cart").await.ok(200);
+    assert_eq!((&cart["lines"], &cart["total"]), (&json!([line]), &json!("37.50")));
+}
+
+#[tokio::test]
 async fn a_saved_cart_comes_back_at_login_and_racing_saves_conflict() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);

@@ -16,6 +16,10 @@ pub const SLOW: &str = "slow";
 /// While this counter is nonzero, maintenance is due at any nonzero local time.
 pub const DUE_BY_CLOCK: &str = "due-by-clock";
 
+/// A query for this name is premature while the counter [`INDEX_BUILT`] is zero, like a text search after a restart.
+pub const NEEDS_INDEX: &str = "needs-index";
+pub const INDEX_BUILT: &str = "index-built";
+
 /// The command "NAME NUMBER" adds `NUMBER * VERSION` and returns the new value. The query "NAME" returns the
 /// value.
 #[derive(Clone, Debug)]
@@ -86,6 +90,10 @@ impl<const VERSION: u32> StateMachine for Counters<VERSION> {
             std::thread::sleep(std::time::Duration::from_micros(30));
         }
         Ok(self.value(name).to_string().into())
+    }
+
+    fn is_premature(&self, query: &[u8]) -> bool {
+        query == NEEDS_INDEX.as_bytes() && self.value(INDEX_BUILT) == 0
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
