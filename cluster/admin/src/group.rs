@@ -28,6 +28,8 @@ pub const VOTERS_MIN: usize = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Time limit for undoing an addition whose outcome is unknown.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a removal waits until no other node lists the member. One that is cut off from the group goes on listing it.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A group whose membership is being changed.
 pub struct Group<'a> {
@@ -68,7 +70,14 @@ impl Group<'_> {
     /// Removes a live or dead member. Returns the configuration without it.
     pub async fn remove(&self, member_id: usize, name: &str) -> Result<ClusterConfig, ClusterError> {
         self.propose(removal(member_id, name), PROPOSAL_TIMEOUT).await?;
-        Ok(without_node(&self.config, self.role, name, member_id))
+        let config = without_node(&self.config, self.role, name, member_id);
+        // Nodes report a commit a little later. Until then, `status` and `health` would miss the removed one.
+        let until = Instant::now() + REPORT_TIMEOUT;
+        let is_listed = |members: Vec<RaftMember>| members.iter().any(|it| it.seat == member_id as u64);
+        while is_listed(self.prober.known_members(&config, self.role).await) && Instant::now() < until {
+            sleep(RETRY_INTERVAL).await;
+        }
+        Ok(config)
     }
 
     /// Checks that the other nodes form a quorum, so that wiping this one loses nothing.
