@@ -186,11 +186,16 @@ impl Passwords {
         // The job owns the permits, because cancelling the caller does not free the thread.
         let ((done, result), courtesy) = (oneshot::channel(), Arc::clone(&self.courtesy));
         self.threads.spawn(move || {
+            let in_flight = admitted.in_use();
             let _permits: (Permit, [OwnedSemaphorePermit; 2]) = (admitted, permits);
             let began = Instant::now();
             let outcome = work();
             // A stored hash that can't be parsed fails at once, and must not pass for a fast hash.
-            let pause = if outcome.is_ok() { courtesy.pause_after(began.elapsed()) } else { Duration::ZERO };
+            let pause = if outcome.is_ok() {
+                courtesy.pause_after(began.elapsed(), in_flight)
+            } else {
+                Duration::ZERO
+            };
             done.send(outcome).ok();
             std::thread::sleep(pause);
         });
