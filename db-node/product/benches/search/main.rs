@@ -107,6 +107,8 @@ fn load(db: &ProductDb) {
     {
         let (count, watch) = (records.len(), Watch::of_process());
         let loaded = ProductDb::load(records.into_iter()).expect("its own records");
+        // This waits for the thread that builds the text index.
+        loaded.query(Timestamp(0), &text::query("", None)).expect("a search");
         watch.elapsed().report(what, count);
         drop(loaded);
     }
