@@ -44,7 +44,8 @@ pub(super) enum SellerCommand {
     },
     /// Put the items of a CSV file on sale
     ///
-    /// Reads Shopify and WooCommerce exports, the output of `items --csv`, and other files by their headers or --map.
+    /// Reads Shopify, WooCommerce and Magento exports, the output of `items --csv`, and other files by their headers
+    /// or --map.
     /// Nothing is imported if any row has a problem, unless --skip-invalid is given. Without --update, items that you
     /// already sell are left as they are, so an import can be repeated.
     Import(ImportArguments),

@@ -182,7 +182,7 @@ impl Followers {
     }
 
     /// Whether the leader and the followers that are ahead of this one are a majority. It counts learners too, so it
-    /// can be wrong during a membership change. The entry is then late, and [`Followers::hurry_all`] sends it to all.
+    /// can be wrong during a membership change. An entry then commits up to 25 ms later.
     pub(super) fn is_spare(&self, follower: &Follower) -> bool {
         let (by_id, rank) = (self.by_id.lock(), follower.rank());
         let others = || by_id.values().filter(|other| Arc::strong_count(other) > 1);
