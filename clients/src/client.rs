@@ -157,7 +157,7 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `username_taken`, `invalid_field`.
     pub async fn create_account(&self, account: &NewAccount) -> Result<u64, Error> {
-        let request = Request::write(Method::POST, format!("/{}", R::PEOPLE)).json(account)?;
+        let request = Request::with_password(Method::POST, format!("/{}", R::PEOPLE)).json(account)?;
         let created: AccountCreated = self.write(request).await?;
         Ok(created.user_id)
     }
@@ -179,7 +179,7 @@ impl<R: Role> Client<R> {
     }
 
     async fn open_session(&self, credentials: &Credentials<'_>) -> Result<Session, Error> {
-        let request = Request::write(Method::POST, "/sessions").json(credentials)?;
+        let request = Request::with_password(Method::POST, "/sessions").json(credentials)?;
         let OpenedSession { token, buyer_id, seller_id, idle_timeout_s } =
             self.write(request.with_purpose(Purpose::Login)).await?;
         // The other role's frontends serve this route too, but their sessions are useless to this client.
@@ -196,7 +196,7 @@ impl<R: Role> Client<R> {
     /// `bad_credentials`, `invalid_field`.
     pub async fn change_password(&self, current: &str, new: &str) -> Result<(), Error> {
         let body = json!({ "current_password": current, "new_password": new });
-        self.write_raw(Request::write(Method::PUT, "/password").json(&body)?).await.map(drop)
+        self.write_raw(Request::with_password(Method::PUT, "/password").json(&body)?).await.map(drop)
     }
 
     /// Closes the account permanently. A seller's items go off sale.
@@ -205,7 +205,7 @@ impl<R: Role> Client<R> {
     /// `bad_credentials`.
     pub async fn close_account(&self, password: &str) -> Result<(), Error> {
         let body = json!({ "password": password });
-        self.write_raw(Request::write(Method::POST, "/account/close").json(&body)?).await?;
+        self.write_raw(Request::with_password(Method::POST, "/account/close").json(&body)?).await?;
         self.set_token(None);
         Ok(())
     }

@@ -19,7 +19,8 @@ pub struct ClientOptions {
     pub deadline: Duration,
     /// Time limit for one attempt. Default: 5 s.
     ///
-    /// After a fifth of this without progress, the request is hedged: also sent on another connection.
+    /// After a fifth of this without progress, the request is hedged: also sent on another connection. One
+    /// with a password, which may queue for its hash, gets four fifths.
     pub attempt_timeout: Duration,
     /// Time limit for one attempt at a purchase. Default: 11 s.
     ///

@@ -513,6 +513,17 @@ async fn a_stalled_request_is_hedged_although_its_frontend_answers_probes() {
 }
 
 #[tokio::test]
+async fn a_login_is_hedged_only_after_the_longest_wait_for_a_hash() {
+    use_virtual_time();
+    let session = r#"{"token":"t","buyer_id":7,"idle_timeout_s":300}"#;
+    let (stalled, other) = (Server::playing([Step::Hang]).await, Server::playing([Step::ok(session)]).await);
+    let started = Instant::now();
+    buyer(vec![stalled.url(), other.url()], defaults()).login("ada", "secret").await.unwrap();
+    assert!(started.elapsed() >= Duration::from_secs(4), "{:?} of virtual time", started.elapsed());
+    assert_one_call(&attempts(&[&stalled, &other]), 2);
+}
+
+#[tokio::test]
 async fn when_all_frontends_are_slow_only_a_few_calls_are_hedged() {
     use_virtual_time();
     let servers = [Server::playing([Step::Hang]).await, Server::playing([Step::Hang]).await];

@@ -161,9 +161,11 @@ impl Transport {
         let silent = (0..self.frontends.len()).filter(|index| self.frontends.detector(*index).is_silent());
         silent.for_each(|index| self.probe(index));
         let index = run.next_attempt().await?;
-        let limit = match request.timeout {
-            TimeoutClass::Default => self.options.attempt_timeout,
-            TimeoutClass::Purchase => self.options.purchase_timeout,
+        let (limit, stalls) = match request.timeout {
+            TimeoutClass::Default => (self.options.attempt_timeout, 1),
+            TimeoutClass::Purchase => (self.options.purchase_timeout, 1),
+            // Each hedge costs another hash, which lengthens the queues that made this request slow.
+            TimeoutClass::Password => (self.options.attempt_timeout, STALL_DIVISOR - 1),
         };
         let left = run.deadline.saturating_duration_since(Instant::now());
         let url = self.frontends.url(index);
@@ -182,7 +184,7 @@ impl Transport {
             () = self.until_hedge(index, self.options.check_every.saturating_mul(probe_factor)) => {
                 run.failed(index, Failed { reason: overdue(), effect: Effect::Unknown, fault: Fault::Frontend })?;
             }
-            () = run.until_stalled(index, wait + limit / STALL_DIVISOR, progress) => {
+            () = run.until_stalled(index, wait + limit / STALL_DIVISOR * stalls, progress) => {
                 // The frontend may only be waiting for a database, so other calls do not avoid it.
                 (run.reason, run.free_retry) = (overdue(), run.attempts == 1);
                 run.in_doubt += 1;

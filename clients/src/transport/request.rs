@@ -35,6 +35,8 @@ pub(crate) enum TimeoutClass {
     Default,
     /// Also waits for the payment.
     Purchase,
+    /// May also queue for a password hash, for up to 3 s.
+    Password,
 }
 
 impl Request {
@@ -59,6 +61,11 @@ impl Request {
     /// A `POST` that waits for the financial service.
     pub fn payment(path: impl Into<String>) -> Self {
         Request { timeout: TimeoutClass::Purchase, ..Request::write(Method::POST, path) }
+    }
+
+    /// A write whose body has a password.
+    pub fn with_password(method: Method, path: impl Into<String>) -> Self {
+        Request { timeout: TimeoutClass::Password, ..Request::write(method, path) }
     }
 
     pub fn with_purpose(self, purpose: Purpose) -> Self {

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 
 /// The pause, as a multiple of the time for which the hash waited for a core.
 const PAUSE_PER_WAIT: u32 = 3;
-/// The longest pause grows by this much with each login in flight, so a few logins pay less than a flood.
-const PAUSE_STEP: Duration = Duration::from_millis(150);
-const PAUSE_STEPS_MAX: usize = 3;
+const PAUSE_MAX: Duration = Duration::from_millis(150);
+/// The pause is multiplied by the logins in flight, up to this many, so that a few logins wait less than a flood.
+const CROWD: usize = 3;
 
 #[derive(Default)]
 pub struct Courtesy {
@@ -25,8 +25,7 @@ impl Courtesy {
         let mut known = self.fastest.lock();
         let fastest = known.map_or(took, |fastest| fastest.min(took));
         *known = Some(fastest);
-        let longest = PAUSE_STEP * in_flight.min(PAUSE_STEPS_MAX) as u32;
-        (took.saturating_sub(fastest) * PAUSE_PER_WAIT).min(longest)
+        (took.saturating_sub(fastest) * PAUSE_PER_WAIT).min(PAUSE_MAX) * in_flight.min(CROWD) as u32
     }
 }
 
@@ -42,10 +41,12 @@ mod tests {
     }
 
     #[test]
-    fn more_logins_allow_a_longer_pause_up_to_a_bound() {
+    fn more_logins_lengthen_the_pause_up_to_a_bound() {
         let courtesy = Courtesy::default();
         assert_eq!(courtesy.pause_after(Duration::from_millis(15), 100), Duration::ZERO);
-        let pause_ms = |in_flight| courtesy.pause_after(Duration::from_secs(5), in_flight).as_millis();
-        assert_eq!([1, 2, 3, 100].map(pause_ms), [150, 300, 450, 450]);
+        let pause_ms = |(took_ms, in_flight)| {
+            courtesy.pause_after(Duration::from_millis(took_ms), in_flight).as_millis()
+        };
+        assert_eq!([(25, 1), (25, 2), (25, 100), (5000, 100)].map(pause_ms), [30, 60, 90, 450]);
     }
 }
