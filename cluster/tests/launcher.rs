@@ -27,6 +27,7 @@ fn a_cluster_obeys_commands_and_restarts_from_disk() {
     assert_eq!(launcher.ready["ready"], true);
     assert_eq!(launcher.pids().len(), 5);
     sign_up(&launcher);
+    assert_eq!(niceness("product-1", &data), (niceness("buyer-1", &data) + 3).min(19));
     let environment =
         std::fs::read(format!("/proc/{}/environ", status_of("product-1", &data)["pid"])).unwrap();
     assert!(text(&environment).contains("MIMALLOC_PURGE_DELAY="));
@@ -54,6 +55,11 @@ fn a_cluster_obeys_commands_and_restarts_from_disk() {
 }
 
 /// Fetches the status without the launcher, and asserts that all processes are in `state`.
+fn niceness(name: &str, data: &Path) -> i32 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", status_of(name, data)["pid"])).unwrap();
+    stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().parse().unwrap()
+}
+
 fn direct_status(config: &Path, state: &str) -> serde_json::Value {
     let arguments = ["status", "--verify", "--json", "--config", config.to_str().unwrap()];
     let output = std::process::Command::new(PROGRAM).args(arguments).output().unwrap();

@@ -18,6 +18,19 @@ pub fn runtime() -> std::io::Result<Runtime> {
     workers().build()
 }
 
+/// A database node's [`runtime`]. Under the local launcher, it halves the CPU share of this thread and of those that it
+/// spawns. An overloaded group is always runnable, and would otherwise leave the frontends on its machine too little
+/// CPU to reject the excess quickly. A much smaller share starves its handshakes.
+///
+/// # Errors
+/// Threads can't be spawned.
+pub fn database_runtime() -> std::io::Result<Runtime> {
+    if is_launched() {
+        be_nicer(3);
+    }
+    runtime()
+}
+
 /// A runtime for a process that shares its machine with a whole cluster. It uses half of the cores, since
 /// more workers would only add wake-ups.
 ///
@@ -60,8 +73,6 @@ pub enum Turn {
 }
 
 impl Turn {
-    /// Each step of niceness leaves a thread four fifths of its CPU share.
-    #[cfg(target_os = "linux")]
     fn niceness(self) -> i32 {
         match self {
             Turn::Second => 5,
@@ -73,12 +84,17 @@ impl Turn {
 /// Lowers the priority of this thread and of those that it spawns. Does nothing on systems without per-thread
 /// niceness.
 pub fn let_others_go_first(turn: Turn) {
+    be_nicer(turn.niceness());
+}
+
+/// Each step of niceness leaves a thread four fifths of its CPU share.
+fn be_nicer(steps: i32) {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(turn.niceness()) {
-        tracing::debug!(%error, ?turn, "can't lower this thread's priority");
+    if let Err(error) = rustix::process::nice(steps) {
+        tracing::debug!(%error, steps, "can't lower this thread's priority");
     }
     #[cfg(not(target_os = "linux"))]
-    let _ = turn;
+    let _ = steps;
 }
 
 #[cfg(all(test, target_os = "linux"))]
