@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Measures checkouts per second on Agora and on PostgreSQL, in alternating runs, and prints the ratio.
 
-Each run has a new cluster on loopback. PostgreSQL has a primary, four standbys and quorum commit.
+Each run has a new cluster on loopback, and one generator calls both shops through HTTP. PostgreSQL has a
+primary, four standbys and quorum commit, behind four minimal frontends.
 """
 
 import argparse
@@ -16,16 +17,23 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
+from urllib.parse import urlsplit
+from urllib.request import ProxyHandler, Request, build_opener
 
 HERE = Path(__file__).resolve().parent
-TOOLS = ("initdb", "pg_basebackup", "pg_ctl", "pgbench", "psql")
+TOOLS = ("initdb", "pg_basebackup", "pg_ctl", "postgres", "psql")
 STANDBYS = 4
+FRONTENDS = 4
 ITEMS = 32
-WARMUP_S = 2
+ITEM = {"category": 1, "keywords": [], "condition": "new", "price": "1.00", "quantity": 10**9}
+# The shop is on loopback, whatever proxy the environment names.
+DIRECT = build_opener(ProxyHandler({}))
 READY_TIMEOUT_S = 60
 # PostgreSQL refuses to run as root.
 USER = "nobody" if os.geteuid() == 0 else None
@@ -33,7 +41,7 @@ USER = "nobody" if os.geteuid() == 0 else None
 
 def output_of(done: subprocess.CompletedProcess[str]) -> str:
     if done.returncode != 0:
-        sys.exit(f"{done.args[0]} failed:\n{done.stdout}{done.stderr}")
+        sys.exit(f"{done.args[0]} failed:\n{done.stdout}{done.stderr or ''}")
     return done.stdout
 
 
@@ -43,7 +51,7 @@ def free_port() -> int:
 
 
 class Postgres:
-    def __init__(self, programs: Path, clients: int, cleanup: ExitStack) -> None:
+    def __init__(self, programs: Path, cleanup: ExitStack) -> None:
         self.programs, self.cleanup = programs, cleanup
         self.work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
         if USER:
@@ -56,7 +64,7 @@ class Postgres:
         (self.work / "primary/postgresql.auto.conf").write_text(
             "listen_addresses = '127.0.0.1'\n"
             "unix_socket_directories = ''\n"
-            f"max_connections = {max(100, clients + 10)}\n"
+            "max_connections = 200\n"
             f"synchronous_standby_names = 'ANY {STANDBYS // 2} (*)'\n"
         )
         self.start("primary", port)
@@ -92,44 +100,123 @@ class Postgres:
             self.run("pg_ctl", "stop", "--pgdata", name, "--mode=immediate")
 
 
-def measure_postgres(options: argparse.Namespace, clients: int) -> float:
-    flags = ["--no-vacuum", "--protocol=prepared", "--file=-", f"--client={clients}"]
-    flags += [f"--jobs={os.cpu_count()}", f"--define=items={1 if options.hot_item else ITEMS}"]
-    script = (HERE / "checkout.sql").read_text()
+@dataclass
+class Shop:
+    """A running shop: a line of input for each of its `shoppers`, and the root process of each server."""
+
+    clients: list[str]
+    servers: list[int]
+
+
+def spawn(command: list[str], cleanup: ExitStack, env: dict[str, str] | None = None) -> tuple[int, str]:
+    """Returns a server's process id and first line of output, which it prints when it is ready."""
+    server = cleanup.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=env))
+    cleanup.callback(server.terminate)
+    assert server.stdout
+    return server.pid, server.stdout.readline() or sys.exit(f"{command[0]} did not start")
+
+
+def start_postgres(options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
+    postgres = Postgres(options.postgres, cleanup)
+    ports, frontends = [], []
+    for _ in range(FRONTENDS):
+        ports.append(free_port())
+        frontends.append(spawn([str(options.shop / "pgshop"), str(ports[-1])], cleanup, postgres.env)[0])
+    lines = [f"127.0.0.1:{ports[n % FRONTENDS]} {n} {n % options.items}" for n in range(clients)]
+    databases = [int(file.read_text().split()[0]) for file in postgres.work.glob("*/postmaster.pid")]
+    return Shop(lines, frontends + databases)
+
+
+def post(url: str, path: str, body: object, token: str = "") -> dict[str, str]:
+    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {token}"}
+    with DIRECT.open(Request(f"{url}/v1{path}", json.dumps(body).encode(), headers)) as response:
+        return dict(json.load(response))
+
+
+def sign_up(url: str, role: str, name: str) -> str:
+    account = {"username": name, "password": "correct horse"}
+    post(url, f"/{role}s", {**account, "display_name": name})
+    return post(url, "/sessions", account)["token"]
+
+
+def start_agora(options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
+    work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
+    init = [options.agora, "init", f"--base-port={options.base_port}", f"--data={work / 'data'}"]
+    standard = output_of(subprocess.run(init, capture_output=True, text=True))
+    # The other shop's bank declines nothing either.
+    (work / "cluster.toml").write_text(re.sub(r"(?m)^approval_rate = .*", "approval_rate = 1.0", standard))
+    launcher, ready = spawn([options.agora, "up", "--json", f"--config={work / 'cluster.toml'}"], cleanup)
+    sellers, buyers = (json.loads(ready)[role] for role in ("seller", "buyer"))
+    seller = sign_up(sellers[0], "seller", "seller")
+    listed = [post(sellers[0], "/items", {**ITEM, "name": f"Lamp {n}"}, seller) for n in range(options.items)]
+
+    def client(n: int) -> str:
+        url, item = buyers[n % len(buyers)], listed[n % len(listed)]["item_id"]
+        return f"{urlsplit(url).netloc} {sign_up(url, 'buyer', f'buyer-{n}')} {item}"
+
+    with ThreadPoolExecutor(FRONTENDS) as threads:
+        lines = list(threads.map(client, range(clients)))
+    return Shop(lines, [pid for pid, (parent, _) in processes().items() if parent == launcher])
+
+
+def processes() -> dict[int, tuple[int, float]]:
+    """The parent of each process, and its CPU seconds with those of the children that have ended."""
+    found = {}
+    for file in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            columns = file.read_text().rpartition(")")[2].split()
+            ticks = sum(map(int, columns[11:15]))
+            found[int(file.parent.name)] = int(columns[1]), ticks / os.sysconf("SC_CLK_TCK")
+    return found
+
+
+def cpu_seconds(servers: list[int]) -> list[float]:
+    """A PostgreSQL server has a child process for each connection."""
+    table = processes().items()
+    return [sum(cpu for pid, (parent, cpu) in table if server in (pid, parent)) for server in servers]
+
+
+Start = Callable[[argparse.Namespace, int, ExitStack], Shop]
+
+
+def measure(start: Start, options: argparse.Namespace, clients: int) -> tuple[float, float]:
+    """Checkouts per second, and the busiest server's CPU milliseconds for each."""
+    # Or the previous run's deleted files would be written back during this one.
+    os.sync()
     with ExitStack() as cleanup:
-        postgres = Postgres(options.postgres, clients, cleanup)
-        postgres.run("pgbench", *flags, f"--time={WARMUP_S}", stdin=script)
-        report = postgres.run("pgbench", *flags, f"--time={options.seconds}", stdin=script)
-    return float(re.findall(r"^tps = ([\d.]+)", report, re.MULTILINE)[-1])
+        shop = start(options, clients, cleanup)
+        before, command = cpu_seconds(shop.servers), [str(options.shop / "shoppers"), str(options.seconds)]
+        run = subprocess.run(command, input="\n".join(shop.clients), capture_output=True, text=True)
+        busiest = max(now - was for now, was in zip(cpu_seconds(shop.servers), before, strict=True))
+    report = json.loads(output_of(run))
+    return report["rate"], 1000 * busiest / report["total"]
 
 
-def measure_agora(options: argparse.Namespace, clients: int) -> float:
-    command = [options.agora, "bench", "load", "--target=rest", "--op=checkout", "--json=-"]
-    command += [f"--clients={clients}", f"--warmup={WARMUP_S}", f"--seconds={options.seconds}"]
-    command += ["--hot-item"] if options.hot_item else []
-    report = json.loads(output_of(subprocess.run(command, capture_output=True, text=True)))
-    if report["errors"]:
-        sys.exit(f"calls failed: {report['error_kinds']}")
-    return float(report["purchases_per_s"])
-
-
-def spread(values: list[float], digits: int = 0) -> str:
+def spread(values: Sequence[float], digits: int = 0) -> str:
     return f"{median(values):.{digits}f} ({min(values):.{digits}f}-{max(values):.{digits}f})"
 
 
 def compare(options: argparse.Namespace, clients: int) -> str:
-    agora: list[float] = []
-    postgres: list[float] = []
-    turns: list[tuple[Callable[[argparse.Namespace, int], float], list[float]]]
-    turns = [(measure_agora, agora), (measure_postgres, postgres)]
+    runs: dict[Start, list[tuple[float, float]]] = {start_agora: [], start_postgres: []}
+    turns = list(runs)
     for _ in range(options.runs):
-        for measure, rates in turns:
-            # Or the previous run's deleted files would be written back during this one.
-            os.sync()
-            rates.append(measure(options, clients))
+        for start in turns:
+            runs[start].append(measure(start, options, clients))
         turns.reverse()
-    ratios = [ours / theirs for ours, theirs in zip(agora, postgres, strict=True)]
-    return f"| {clients} | {spread(agora)} | {spread(postgres)} | {spread(ratios, 2)} |"
+    cells = [str(clients)]
+    for figure, digits in enumerate([0, 2]):
+        ours, theirs = ([run[figure] for run in shop] for shop in runs.values())
+        ratios = [our / their for our, their in zip(ours, theirs, strict=True)]
+        cells += [spread(ours, digits), spread(theirs, digits), spread(ratios, 2)]
+    return f"| {' | '.join(cells)} |"
+
+
+def build_shop() -> Path:
+    """Returns the directory of `pgshop` and `shoppers`."""
+    target = HERE.parents[2] / "target/postgres-shop"
+    flags = ["--release", "--locked", f"--manifest-path={HERE / 'shop/Cargo.toml'}", f"--target-dir={target}"]
+    output_of(subprocess.run(["cargo", "build", *flags], stdout=subprocess.PIPE, text=True))
+    return target / "release"
 
 
 def positive(text: str) -> int:
@@ -148,22 +235,27 @@ def find_postgres(given: Path | None) -> Path | None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--agora", default="agora", metavar="PROGRAM", help="a release build")
-    parser.add_argument("--postgres", type=Path, metavar="DIR", help="the directory of initdb and pgbench")
-    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64], help="default: 1 64")
+    parser.add_argument("--postgres", type=Path, metavar="DIR", help="the directory of initdb and psql")
+    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256], help="default: 1 64 256")
     parser.add_argument("--seconds", type=positive, default=10, help="of each run; default: 10")
     parser.add_argument("--runs", type=positive, default=3, help="default: 3")
     parser.add_argument("--hot-item", action="store_true", help="all clients buy the same item")
+    parser.add_argument("--base-port", type=positive, default=17000, help="of Agora; default: 17000")
     options = parser.parse_args()
+    options.items = 1 if options.hot_item else ITEMS
     options.postgres = find_postgres(options.postgres)
     if not options.postgres:
         parser.error(f"install PostgreSQL, or give --postgres the directory of {', '.join(TOOLS)}")
     if not shutil.which(options.agora):
         parser.error(f"{options.agora} is not a program: put it on the PATH, or use --agora")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    for program in (options.agora, options.postgres / "pgbench"):
+    options.shop = build_shop()
+    for program in (options.agora, options.postgres / "postgres"):
         subprocess.run([program, "--version"], check=True)
-    print(f"Checkouts/s: the median of {options.runs} runs of {options.seconds} s, and their range\n")
-    print("| clients | Agora | PostgreSQL | ratio |\n|---:|---:|---:|---:|", flush=True)
+    print(f"The median of {options.runs} runs of {options.seconds} s, and their range\n")
+    print("| clients | checkouts/s: Agora | PostgreSQL | ratio ", end="")
+    print("| busiest server's CPU ms for each: Agora | PostgreSQL | ratio |")
+    print("|---:" * 7 + "|", flush=True)
     for clients in options.clients:
         print(compare(options, clients), flush=True)
 
