@@ -54,12 +54,12 @@ fn a_cluster_obeys_commands_and_restarts_from_disk() {
     assert_eq!(again.ended(), Some(0));
 }
 
-/// Fetches the status without the launcher, and asserts that all processes are in `state`.
 fn niceness(name: &str, data: &Path) -> i32 {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", status_of(name, data)["pid"])).unwrap();
     stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().parse().unwrap()
 }
 
+/// Fetches the status without the launcher, and asserts that all processes are in `state`.
 fn direct_status(config: &Path, state: &str) -> serde_json::Value {
     let arguments = ["status", "--verify", "--json", "--config", config.to_str().unwrap()];
     let output = std::process::Command::new(PROGRAM).args(arguments).output().unwrap();
