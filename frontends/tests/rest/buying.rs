@@ -94,8 +94,7 @@ async fn cart_changes_are_bounded_by_stock_and_contents() {
 async fn a_cart_is_current_though_it_changed_since_this_frontend_saw_it() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    let category = category();
-    let offer = async || seller.sell(lamp(category)).await;
+    let offer = async || seller.sell(lamp(category())).await;
     let (repriced, dropped, withdrawn, added) = (offer().await, offer().await, offer().await, offer().await);
     for item in [&repriced, &dropped, &withdrawn] {
         buyer.add_to_cart(item, 1).await;
