@@ -27,7 +27,7 @@ fn a_cluster_obeys_commands_and_restarts_from_disk() {
     assert_eq!(launcher.ready["ready"], true);
     assert_eq!(launcher.pids().len(), 5);
     sign_up(&launcher);
-    assert_eq!(niceness("product-1", &data), (niceness("buyer-1", &data) + 3).min(19));
+    assert_eq!(niceness("product-1", &data), (niceness("buyer-1", &data) + 8).min(19));
     let environment =
         std::fs::read(format!("/proc/{}/environ", status_of("product-1", &data)["pid"])).unwrap();
     assert!(text(&environment).contains("MIMALLOC_PURGE_DELAY="));

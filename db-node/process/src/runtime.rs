@@ -18,15 +18,15 @@ pub fn runtime() -> std::io::Result<Runtime> {
     workers().build()
 }
 
-/// A database node's [`runtime`]. Under the local launcher, it halves the CPU share of this thread and of those that it
-/// spawns. An overloaded group is always runnable, and would otherwise leave the frontends on its machine too little
-/// CPU to reject the excess quickly. A much smaller share starves its handshakes.
+/// A database node's [`runtime`]. Under the local launcher, it cuts the CPU share of this thread, and of those that it
+/// spawns, to a sixth. An overloaded group has many runnable threads, which would otherwise leave the frontends on its
+/// machine too little CPU to reject the excess quickly.
 ///
 /// # Errors
 /// Threads can't be spawned.
 pub fn database_runtime() -> std::io::Result<Runtime> {
     if is_launched() {
-        be_nicer(3);
+        be_nicer(8);
     }
     runtime()
 }
