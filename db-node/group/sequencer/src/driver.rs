@@ -131,6 +131,7 @@ impl Driver {
                 // No further slot will arrive.
                 self.pending.abandon(REMOVED);
             }
+            self.pending.release_if_cut_off(self.member.is_cut_off(), self.timers.heartbeat);
             self.note_finished_batches();
             self.sinks.status.update(&self.member, self.applied.slot(), self.sinks.outbox.dropped());
         }

@@ -162,13 +162,16 @@ async fn a_stalled_member_rejects_commands_when_its_window_is_full() {
 }
 
 #[tokio::test]
-async fn a_partitioned_member_rejects_commands_when_its_window_is_full() {
+async fn a_partitioned_member_rejects_queued_commands_and_releases_those_in_flight() {
     let harness = Harness::start(Duration::from_millis(700));
     let in_flight = harness.requests(Pacing::WINDOW_MIN).await;
     let next = harness.command();
     // Resolves after `first_contact`, when the member learns that it is cut off.
     assert!(matches!(next.await, Ok(Err(Failure::Unavailable(_)))));
-    drop(in_flight);
+    for answer in in_flight {
+        let answer = tokio::time::timeout(Duration::from_secs(30), answer).await.expect("no answer");
+        assert!(is_unknown(&answer), "{answer:?}");
+    }
 }
 
 #[test]

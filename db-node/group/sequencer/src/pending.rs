@@ -30,12 +30,13 @@ pub(crate) struct Pending {
     requests: BTreeMap<u64, Sent>,
     /// Of the last delivered request.
     latency: Duration,
+    cut_off_since: Option<Instant>,
 }
 
 impl Pending {
     pub(crate) fn new(me: MemberId, incarnation: Incarnation) -> Self {
         let (proposals, requests) = (HashMap::new(), BTreeMap::new());
-        Pending { me, incarnation, proposals, requests, latency: Duration::ZERO }
+        Pending { me, incarnation, proposals, requests, latency: Duration::ZERO, cut_off_since: None }
     }
 
     pub(crate) fn sender(&self) -> (MemberId, Incarnation) {
@@ -60,6 +61,19 @@ impl Pending {
     pub(crate) fn is_stalled(&self) -> bool {
         let longest = STALL_TIMEOUT_MIN.max(self.latency * 2);
         self.requests.first_key_value().is_some_and(|(_, first)| first.at.elapsed() >= longest)
+    }
+
+    /// Frees the callers of a member that hears no quorum, so that they can retry at another one. Their requests stay
+    /// in flight. A member that was only paused hears its peers again within `grace`, and keeps its callers.
+    pub(crate) fn release_if_cut_off(&mut self, is_cut_off: bool, grace: Duration) {
+        self.cut_off_since = is_cut_off.then(|| self.cut_off_since.unwrap_or_else(Instant::now));
+        if self.cut_off_since.is_some_and(|since| since.elapsed() >= grace) {
+            let unknown =
+                Failure::OutcomeUnknown("this node lost contact with a majority of its group".into());
+            for sent in self.requests.values_mut() {
+                fail_all(std::mem::take(&mut sent.responders), &unknown);
+            }
+        }
     }
 
     pub(crate) fn propose(&mut self, proposal: ProposalId, responders: Responders) {
@@ -173,6 +187,23 @@ mod tests {
             pending.delivered(&delivery(&[id(1, 5, number)]));
             assert!(!pending.is_stalled());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_member_that_stays_cut_off_releases_its_callers() {
+        let grace = Duration::from_millis(50);
+        let mut pending = Pending::new(MemberId(1), Incarnation(5));
+        let mut answered = propose(&mut pending, 1);
+        for is_cut_off in [true, false, true] {
+            pending.release_if_cut_off(is_cut_off, grace);
+            assert_eq!(answered.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+            tokio::time::advance(grace).await;
+        }
+        pending.release_if_cut_off(true, grace);
+        assert!(matches!(answered.try_recv(), Ok(Err(Failure::OutcomeUnknown(_)))));
+        assert_eq!(pending.requests(), 1, "it may still commit, so it counts against the window");
+        pending.delivered(&delivery(&[id(1, 5, 1)]));
+        assert_eq!(pending.requests(), 0);
     }
 
     #[test]
