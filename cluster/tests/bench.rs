@@ -132,7 +132,7 @@ fn soak_names_a_failed_check_and_exits_with_1() {
 #[ignore = "slow"]
 fn load_reports_cost_per_call_and_recovery_from_a_kill() {
     // An open loop counts every scheduled call, even if it returns after the end.
-    let mut args = vec!["load", "--target", "rest", "--clients", "4", "--warmup", "0", "--seconds", "4"];
+    let mut args = vec!["load", "--target", "rest", "--clients", "4", "--warmup", "0", "--seconds", "6"];
     args.extend(["--op", "checkout", "--hot-item", "--rate", "20", "--kill", "leader@500ms"]);
     let report = bench(&args);
     assert!(report["ops"].as_u64().unwrap() > 30 && report["errors"] == 0, "{report}");
@@ -158,8 +158,8 @@ fn load_reports_cost_per_call_and_recovery_from_a_kill() {
     }
     assert!(used("customer nodes", "syncs_per_op") > 0.0 && used("buyer frontends", "syncs_per_op") == 0.0);
     assert!(used("financial service", "syncs_per_op") > 0.0, "{report}");
-    // Each client makes 20 calls, and so six whole checkouts.
-    assert_eq!((&report["purchases"], &report["hot_item"]), (&24.into(), &true.into()), "{report}");
+    // Each client's 30 calls are ten whole checkouts, so the medians are in this order at any speed.
+    assert_eq!((&report["purchases"], &report["hot_item"]), (&40.into(), &true.into()), "{report}");
     assert!(report["checkout_p50_us"].as_u64() > report["p50_us"].as_u64(), "{report}");
     let entries = used("customer nodes", "entries_per_op");
     assert!(entries > 0.0 && used("customer nodes", "peer_messages_per_op") > 4.0 * entries, "{report}");
@@ -179,9 +179,9 @@ fn each_customer_node_can_be_measured_by_itself_while_one_is_dead_and_one_is_slo
         assert_eq!((&report["down"], &report["slow"]), (&"customer-4".into(), &"customer-2".into()));
         assert!(report["ops"].as_u64().unwrap() > 0 && report["errors"] == 0, "{report}");
     }
-    // The slow node delays its own calls, but few of the other nodes' calls.
-    let p50 = |index: usize| reports[index]["p50_us"].as_u64().unwrap();
-    assert!(p50(1) > p50(0).min(p50(2)).min(p50(3)), "{reports:#?}");
+    // A floor holds on a busy machine too. That the other nodes stay fast is tested in virtual time, in the
+    // broadcast's `slow_member`.
+    assert!(reports[1]["p50_us"].as_u64() >= Some(8_000), "{}", reports[1]);
 }
 
 #[test]

@@ -10,3 +10,4 @@ mod resizing;
 mod scenarios;
 mod shrink;
 mod simulate;
+mod slow_member;
