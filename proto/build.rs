@@ -26,15 +26,10 @@ const ENVELOPES: [&str; 3] = ["Command", "Query", "Response"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=agora");
-    let current = CURRENT.iter().map(|name| format!("agora/{name}.proto"));
-    let served = current.chain(TWINS.map(|name| format!("agora/retired/calls/{name}.proto")));
+    let served = CURRENT.iter().chain(&TWINS).map(|name| format!("agora/{name}.proto"));
     let retired = RETIRED.map(|name| format!("agora/retired/{name}.proto"));
     let all = protox::compile(served.clone().chain(retired), ["."])?;
-    let mut served = protox::compile(served, ["."])?;
-    for file in &mut served.file {
-        // Clients ask for a twin by the path of its link.
-        file.name = Some(file.name().replace("retired/calls/", ""));
-    }
+    let served = protox::compile(served, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), protox::prost::Message::encode_to_vec(&served))?;
     std::fs::write(out.join("all_descriptors.bin"), protox::prost::Message::encode_to_vec(&all))?;

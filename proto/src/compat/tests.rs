@@ -1,10 +1,19 @@
 //! The retired messages are parts of the current ones.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use prost::Message;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
 
 use crate::{orders, v1};
+
+fn all_files() -> Vec<FileDescriptorProto> {
+    FileDescriptorSet::decode(&include_bytes!(concat!(env!("OUT_DIR"), "/all_descriptors.bin"))[..])
+        .unwrap()
+        .file
+}
 
 /// Both are full names of a type of this kind.
 fn assert_is_part_of(files: &[FileDescriptorProto], kind: Type, retired: &str, current: &str) {
@@ -32,8 +41,7 @@ fn assert_is_part_of(files: &[FileDescriptorProto], kind: Type, retired: &str, c
 
 #[test]
 fn every_retired_field_has_the_number_and_type_of_a_current_one() {
-    let all = include_bytes!(concat!(env!("OUT_DIR"), "/all_descriptors.bin"));
-    let files = FileDescriptorSet::decode(&all[..]).unwrap().file;
+    let files = all_files();
     for packages in [
         ["retired_customer", "customer"],
         ["customer_extension", "customer"],
@@ -57,6 +65,21 @@ fn the_retired_packages_keep_their_paths_on_disk_and_in_reflection() {
         let text = std::fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
         assert!(text.contains(&format!("package {package};")));
     }
+}
+
+/// `buf build proto` and many code generators take every file that they find, links included.
+#[test]
+fn the_build_compiles_all_proto_files_together() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (mut pending, mut found) = (vec![root.to_owned()], BTreeSet::new());
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|it| it == "proto") {
+            found.insert(path);
+        }
+    }
+    assert_eq!(found, all_files().iter().map(|file| root.join(file.name())).collect::<BTreeSet<_>>());
 }
 
 /// prost writes a oneof at its lowest field number, so `session` changes its place. Nothing may hash a whole command.
