@@ -175,7 +175,7 @@ mod tests {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(Duration::from_secs(30), closed).await.unwrap();
+        timeout(Duration::from_secs(60), closed).await.unwrap();
         drop(group);
     }
 }

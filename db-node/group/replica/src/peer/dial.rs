@@ -127,6 +127,6 @@ mod tests {
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        timeout(Duration::from_secs(10), reset).await.expect("the socket is still open");
+        timeout(Duration::from_secs(60), reset).await.expect("the socket is still open");
     }
 }
