@@ -387,3 +387,44 @@ impl FromRequestParts<Arc<App>> for Caller {
         Ok(Caller { token, user })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::http::Request;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    const DATABASE_TIMEOUT: Duration = Duration::from_millis(500);
+
+    /// A request at a frontend whose databases never answer.
+    async fn request_at(silent: &TcpListener, arrival: Instant) -> Context {
+        let address = silent.local_addr().unwrap();
+        let mut config = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
+        config.admission.answer_within_ms = DATABASE_TIMEOUT.as_millis().try_into().unwrap();
+        let app = App::new(Role::Buyer, &config, None).unwrap();
+        let (mut parts, ()) = Request::builder().extension(Arrival(arrival)).body(()).unwrap().into_parts();
+        let Ok(context) = Context::from_request_parts(&mut parts, &app).await;
+        context
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_waits_for_a_database_no_longer_than_configured() {
+        let (silent, arrival) =
+            (TcpListener::bind("127.0.0.1:0").await.unwrap(), tokio::time::Instant::now());
+        let context = request_at(&silent, arrival.into_std()).await;
+        assert_eq!(context.user(&Token::of([7; 16])).await.unwrap_err().code(), "unavailable");
+        assert!(arrival.elapsed() <= DATABASE_TIMEOUT + Duration::from_millis(5), "{:?}", arrival.elapsed());
+    }
+
+    #[tokio::test]
+    async fn a_renewed_deadline_starts_again_but_ends_before_the_client_fails_over() {
+        let (silent, now) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Instant::now());
+        for waited in [2 * DATABASE_TIMEOUT, CLIENT_TIMEOUT] {
+            let arrival = now.checked_sub(waited).unwrap();
+            let renewed = request_at(&silent, arrival).await.renew_deadline().deadline;
+            let latest = (Instant::now() + DATABASE_TIMEOUT).min(arrival + CLIENT_TIMEOUT);
+            assert!(((now + DATABASE_TIMEOUT).min(latest)..=latest).contains(&renewed), "{waited:?}");
+        }
+    }
+}

@@ -90,13 +90,14 @@ mod tests {
     use super::*;
     use crate::app::App;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_refund_stops_waiting_for_a_frozen_ledger_at_its_deadline() {
         let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = frozen.local_addr().unwrap();
         let file = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
         let app = App::new(Role::Buyer, &file, None).unwrap();
-        let error = app.payments.refund("t", "r", Cents(5), Instant::now()).await.unwrap_err();
+        let now = tokio::time::Instant::now().into_std();
+        let error = app.payments.refund("t", "r", Cents(5), now).await.unwrap_err();
         assert!(matches!(&error, PaymentError::Unknown(why) if why.ends_with("the deadline")), "{error}");
     }
 }

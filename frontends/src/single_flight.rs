@@ -36,7 +36,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn concurrent_callers_share_a_fresh_result() {
         let (shared, runs) = (SingleFlight::default(), AtomicUsize::new(0));
         let run = || {

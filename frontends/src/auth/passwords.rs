@@ -413,16 +413,17 @@ mod tests {
         assert_eq!(passwords.running.available_permits(), 1, "a rejected job does not run");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_queue_is_fair_between_addresses() {
+        // A blocking task keeps the paused clock from advancing, so no wait times out.
+        let (_running, ended) = oneshot::channel::<()>();
+        tokio::task::spawn_blocking(move || ended.blocking_recv());
         let passwords = Passwords::new(1).unwrap();
         let hold = Arc::clone(&passwords.running).acquire_owned().await.unwrap();
         let order = Mutex::new(Vec::new());
         let hash = async |who| {
-            // On a busy machine, the last ones may time out.
-            if passwords.hash(Client::of(who), password("p"), [0; 16]).await.is_ok() {
-                order.lock().push(who);
-            }
+            passwords.hash(Client::of(who), password("p"), [0; 16]).await.unwrap();
+            order.lock().push(who);
         };
         let all = join_all(["greedy", "greedy", "greedy", "greedy", "other"].map(&hash));
         tokio::join!(all, async { drop(hold) });

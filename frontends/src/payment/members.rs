@@ -150,7 +150,7 @@ mod tests {
         assert!((790..=801).contains(&call(&members).await.1));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn one_unknown_outcome_makes_the_call_unknown_and_a_refusal_is_final() {
         for names in [["broken", "dead"], ["dead", "broken"]] {
             assert!(matches!(call(&members(&names)).await.0, Err(PaymentError::Unknown(_))));

@@ -187,3 +187,19 @@ impl Finisher {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use agora_proto::limits::PURCHASE_LEASE;
+
+    use super::*;
+
+    #[test]
+    fn the_timers_recover_an_abandoned_purchase_within_a_minute() {
+        let recovery = FINISH_TIMEOUT + VOID_TIMEOUT;
+        assert!(recovery < PURCHASE_LEASE, "another finisher would take over");
+        // A poll that starts just before the lease expires finds nothing.
+        let claimed = PURCHASE_LEASE + POLL_TIMEOUT + POLL_INTERVAL.mul_f64(1.25) + POLL_TIMEOUT;
+        assert!(claimed + recovery <= Duration::from_secs(60), "{claimed:?} + {recovery:?}");
+    }
+}
