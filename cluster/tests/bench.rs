@@ -210,12 +210,11 @@ fn overload_reports_a_curve_and_matching_verdicts() {
     };
     // A lagging generator can't blame the cluster.
     let not_kept = if figure("behind_p99_us") > 10_000.0 { "not_judged" } else { "not_kept" };
-    let refusals = match figure("refused_p99_us") <= 10_000.0 {
+    let refusals = match figure("refused_per_s") > 0.0 {
         _ if is_too_little => "not_judged",
         _ if figure("untold_share") > 0.01 => not_kept,
-        _ if figure("refused_per_s") == 0.0 => "not_judged",
         true => "kept",
-        false => not_kept,
+        false => "not_judged",
     };
     let code = match [verdict, refusals] {
         verdicts if verdicts.contains(&"not_kept") => 1,

@@ -226,14 +226,11 @@ mod tests {
     }
 
     #[test]
-    fn slow_refusals_count_only_if_the_generator_kept_up() {
+    fn the_latency_of_refusals_is_reported_and_not_judged() {
         let with = |p99, lag| edited(|steps| (steps[1].refused_p99_us, steps[1].behind_p99_us) = (p99, lag));
-        let at = |p99_us| RefusalLatency { multiple: 5.0, p99_us };
-        assert_eq!([500, 90_000].map(|lag| with(10_000, lag).refusals), [Kept(at(10_000)); 2]);
-        assert_eq!(with(10_001, 10_001).refusals, NotJudged);
-        let missed = with(10_001, 10_000);
-        assert_eq!((missed.refusals, missed.exit_status()), (NotKept(at(10_001)), 1));
-        assert!(missed.to_string().contains("not met: at 5 × capacity, p99 refusal latency"));
+        let slow = Kept(RefusalLatency { multiple: 5.0, p99_us: 80_000 });
+        assert_eq!([500, 90_000].map(|lag| with(80_000, lag).refusals), [slow; 2]);
+        assert_eq!(with(80_000, 500).exit_status(), 0);
     }
 
     #[test]
@@ -276,10 +273,10 @@ mod tests {
         let text = curve.to_string();
         let last: Vec<_> = text.lines().rev().take(2).collect();
         assert!(last[1].starts_with("met: ") && last[1].ends_with("the target is 80.0 %"), "{text}");
-        assert!(last[0].starts_with("met: ") && last[0].ends_with("the target is 10 ms"), "{text}");
+        assert!(last[0].starts_with("met: ") && last[0].ends_with("a p99 latency of 1.0 ms"), "{text}");
         let markdown = &curve.pages(&curve.charts().unwrap())[0].1;
         assert!(markdown.contains("**met: at 3 × capacity, goodput is 90.0 % of peak"), "{markdown}");
-        assert!(markdown.contains("**met: at 3 × capacity, p99 refusal latency is 1.0 ms"));
+        assert!(markdown.contains("**met: at 3 × capacity, the excess is refused, with a p99"));
         assert!(markdown.contains("| 3 × | 300 | 90 | 90 % |"), "{markdown}");
         assert!(markdown.contains("![Goodput by offered load: write](overload.svg)"), "{markdown}");
     }

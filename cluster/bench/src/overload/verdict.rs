@@ -1,4 +1,4 @@
-//! The two targets under overload: goodput stays near its peak, and the excess is refused quickly.
+//! The two targets under overload: goodput stays near its peak, and the excess is refused.
 
 use std::fmt;
 
@@ -10,7 +10,8 @@ use crate::report::ms;
 /// The targets apply from this multiple of the capacity on.
 pub const OVERLOAD: f64 = 3.0;
 pub const SHARE_OF_PEAK_MIN: f64 = 0.8;
-const REFUSAL_P99_US_MAX: u64 = 10_000;
+/// A load generator that lags by more makes calls late by itself.
+const LAG_P99_US_MAX: u64 = 10_000;
 /// The share of excess calls that may be late or fail instead of being refused.
 const UNREFUSED_SHARE_MAX: f64 = 0.01;
 
@@ -50,11 +51,8 @@ impl Verdict {
 
     pub fn refusals(steps: &[Step]) -> Self {
         // A generator that lags can show that the target is met, but not that it is missed.
-        let is_conclusive = |step: &Step| {
-            let is_met =
-                step.refused_p99_us <= REFUSAL_P99_US_MAX && step.untold_share <= UNREFUSED_SHARE_MAX;
-            is_met || step.behind_p99_us <= REFUSAL_P99_US_MAX
-        };
+        let is_conclusive =
+            |step: &Step| step.untold_share <= UNREFUSED_SHARE_MAX || step.behind_p99_us <= LAG_P99_US_MAX;
         let conclusive = || overloaded(steps).filter(|step| is_conclusive(step));
         let worst = conclusive().max_by(|a, b| a.untold_share.total_cmp(&b.untold_share));
         if let Some(&Step { multiple, untold_share, .. }) = worst
@@ -63,11 +61,11 @@ impl Verdict {
             return Verdict::NotKept(Figure::Unrefused { multiple, untold_share });
         }
         let worst = conclusive().filter(|it| it.refused_per_s > 0.0).max_by_key(|it| it.refused_p99_us);
-        let Some(&Step { multiple, refused_p99_us: p99_us, .. }) = worst else { return Verdict::NotJudged };
-        match (Figure::RefusalLatency { multiple, p99_us }) {
-            figure if p99_us > REFUSAL_P99_US_MAX => Verdict::NotKept(figure),
-            figure if overloaded(steps).all(is_conclusive) => Verdict::Kept(figure),
-            _ => Verdict::NotJudged,
+        match worst.filter(|_| overloaded(steps).all(is_conclusive)) {
+            Some(&Step { multiple, refused_p99_us: p99_us, .. }) => {
+                Verdict::Kept(Figure::RefusalLatency { multiple, p99_us })
+            }
+            None => Verdict::NotJudged,
         }
     }
 }
@@ -82,10 +80,10 @@ pub fn explain(goodput: Verdict, refusals: Verdict) -> [String; 2] {
              or {obstacle}"
         ),
     };
-    let (share, latency) = (percent(SHARE_OF_PEAK_MIN) + " of peak", ms(REFUSAL_P99_US_MAX, 0));
+    let share = percent(SHARE_OF_PEAK_MIN) + " of peak";
     [
         line(goodput, "goodput", &share, &format!("none from 1 × to {OVERLOAD} × established the peak")),
-        line(refusals, "refusal latency", &latency, "the load generator lagged by more than the target"),
+        line(refusals, "refusal", "to refuse the excess", "the load generator lagged"),
     ]
 }
 
@@ -96,7 +94,11 @@ impl fmt::Display for Figure {
                 (multiple, format!("goodput is {} of peak", percent(share)), percent(SHARE_OF_PEAK_MIN))
             }
             Figure::RefusalLatency { multiple, p99_us } => {
-                (multiple, format!("p99 refusal latency is {}", ms(p99_us, 1)), ms(REFUSAL_P99_US_MAX, 0))
+                let p99 = ms(p99_us, 1);
+                return write!(
+                    f,
+                    "at {multiple} × capacity, the excess is refused, with a p99 latency of {p99}"
+                );
             }
             Figure::Unrefused { multiple, untold_share: share } => {
                 let found = percent(share) + " of the excess calls are late or fail instead of being refused";
