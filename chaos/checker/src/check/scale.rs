@@ -15,11 +15,12 @@ use crate::history::{Action, Answer, CartSeen, Event, Offer, Outcome, Units};
 
 /// One in this many writes gets no response.
 const LOST_ONE_IN: u32 = 50_000;
-/// The best round counts, because a shared machine may be slow for a while.
+/// The best round counts, because a host's speed varies.
 const ROUNDS: usize = 5;
-/// The allowed cost of doubling a history: 2, plus noise.
-const FACTOR_MAX: f64 = 3.0;
-const MILLION_WITHIN: Duration = Duration::from_secs(60);
+/// The long history is this many times the short one, which is also what quadratic time adds to each operation's cost.
+const GROWTH: usize = 10;
+/// How much more an operation may cost in the long history.
+const SLOWDOWN_MAX: usize = 3;
 
 /// A simulated linearizable object.
 trait Object {
@@ -175,32 +176,32 @@ fn time_of<T: Object>(object: impl Fn() -> T, check: fn(&[Event]) -> Check, leng
     took
 }
 
-fn assert_linear_time<T: Object>(object: impl Fn() -> T, check: fn(&[Event]) -> Check) {
+/// Compares two CPU times on the same host, so its speed does not matter.
+fn assert_linear_time<T: Object>(object: impl Fn() -> T, check: fn(&[Event]) -> Check, length: usize) {
     let (mut short, mut long) = (Duration::MAX, Duration::MAX);
     for _ in 0..ROUNDS {
-        short = short.min(time_of(&object, check, 50_000));
-        long = long.min(time_of(&object, check, 100_000));
-        if long <= short.mul_f64(FACTOR_MAX) {
+        short = short.min(time_of(&object, check, length / GROWTH));
+        long = long.min(time_of(&object, check, length));
+        if long <= short * (GROWTH * SLOWDOWN_MAX) as u32 {
             return;
         }
     }
-    panic!("50 000 operations take {short:?}, 100 000 {long:?}");
+    panic!("{} operations take {short:?}, and {length} take {long:?}", length / GROWTH);
 }
 
 #[test]
 fn stock_check_takes_linear_time() {
-    assert_linear_time(|| Stock(1_000), units::check);
+    assert_linear_time(|| Stock(1_000), units::check, 100_000);
 }
 
 #[test]
 fn cart_check_takes_linear_time() {
-    assert_linear_time(Buyer::default, carts::check);
+    assert_linear_time(Buyer::default, carts::check, 100_000);
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_million_operations_take_under_a_minute() {
-    let took =
-        [time_of(|| Stock(1_000), units::check, 1_000_000), time_of(Buyer::default, carts::check, 1_000_000)];
-    assert!(took.iter().all(|took| *took < MILLION_WITHIN), "{took:?}");
+fn a_million_operations_take_linear_time() {
+    assert_linear_time(|| Stock(1_000), units::check, 1_000_000);
+    assert_linear_time(Buyer::default, carts::check, 1_000_000);
 }
