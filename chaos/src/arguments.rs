@@ -4,19 +4,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agora_checker::history::EVENTS_MAX;
+use agora_proto::internal::TimeUnit::{Milliseconds, Minutes, Seconds};
 use clap::Args;
 
 use crate::faults::{CustomerNodes, Kind, PlanName, Reach};
+use crate::liveness::STALL_MAX;
 use crate::report::Program;
 use crate::workload::{Idlers, Size};
 
 const LENGTH_DEFAULT: Duration = Duration::from_secs(60);
-const READY_WITHIN_DEFAULT: u64 = 60;
+const READY_WITHIN_DEFAULT: Duration = Duration::from_secs(60);
 const SELLERS_DEFAULT: u32 = 3;
 const SHOPPERS_DEFAULT: u32 = 6;
 const SAVERS_DEFAULT: u32 = 3;
 const RIVALS_DEFAULT: u32 = 4;
-const PAUSE_MS_DEFAULT: u64 = 20;
+const PAUSE_DEFAULT: Duration = Duration::from_millis(20);
 /// Runs of this length test session expiry, which takes six minutes. The checker requires that of any
 /// eight-minute history, and on a slow machine a history is over a minute longer than its faults.
 const IDLERS_FROM: Duration = Duration::from_secs(6 * 60 + 30);
@@ -29,12 +31,13 @@ pub(crate) struct RunArguments {
     /// Start the cluster with TLS on every link
     #[arg(long, conflicts_with = "cluster")]
     pub tls: bool,
-    /// How long to inject faults [default: one minute]
-    #[arg(long, conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..=24 * 60))]
-    minutes: Option<u64>,
-    /// The same in seconds
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=24 * 3600))]
-    seconds: Option<u64>,
+    /// How long to inject faults; a bare number is minutes [default: 1m]
+    #[arg(long, value_name = "TIME", conflicts_with = "seconds")]
+    #[arg(value_parser = |text: &str| Minutes.parse(text, 1.0 / 60.0..=24.0 * 60.0))]
+    minutes: Option<Duration>,
+    /// The same, but a bare number is seconds
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| Seconds.parse(text, 1.0..=24.0 * 3600.0))]
+    seconds: Option<Duration>,
     /// Random seed for faults and workload [default: random]
     #[arg(long)]
     seed: Option<u64>,
@@ -60,9 +63,14 @@ pub(crate) struct RunArguments {
     /// other client may use it during the run
     #[arg(long, value_name = "DIR", conflicts_with = "data")]
     pub cluster: Option<PathBuf>,
-    /// Time limit for a process to become ready after a fault; clients get 2.5 times as long
-    #[arg(long, value_name = "SECONDS", default_value_t = READY_WITHIN_DEFAULT, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    ready_within: u64,
+    /// Time limit for a process to become ready after a fault; clients get 2.5 times as long [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| Seconds.parse(text, 0.001..=3600.0))]
+    ready_within: Option<Duration>,
+    /// Time limit for a connected majority to acknowledge a write. Raise it on a slow host: a gray fault, and the
+    /// run, then last until stalled writes resume
+    #[arg(long, value_name = "TIME", default_value = "10s")]
+    #[arg(value_parser = |text: &str| Seconds.parse(text, 10.0..=3600.0))]
+    pub progress_within: Duration,
     /// A new directory for the cluster's data and logs [default: a temporary directory, deleted if all
     /// guarantees held]
     #[arg(long, value_name = "DIR")]
@@ -82,15 +90,14 @@ pub(crate) struct RunArguments {
     /// Clients that share accounts and make conflicting updates
     #[arg(long, value_name = "N", default_value_t = RIVALS_DEFAULT, value_parser = clap::value_parser!(u32).range(0..=1000))]
     rivals: u32,
-    /// Maximum think time between a client's calls
-    #[arg(long, value_name = "MS", default_value_t = PAUSE_MS_DEFAULT, value_parser = clap::value_parser!(u64).range(0..=60_000))]
-    pause_ms: u64,
+    /// Maximum think time between a client's calls; a bare number is milliseconds [default: 20ms]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| Milliseconds.parse(text, 0.0..=60_000.0))]
+    pause_ms: Option<Duration>,
 }
 
 impl RunArguments {
     pub fn length(&self) -> Duration {
-        let seconds = self.seconds.or(self.minutes.map(|minutes| minutes * 60));
-        seconds.map_or(LENGTH_DEFAULT, Duration::from_secs)
+        self.seconds.or(self.minutes).unwrap_or(LENGTH_DEFAULT)
     }
 
     pub fn seed(&self) -> u64 {
@@ -98,7 +105,7 @@ impl RunArguments {
     }
 
     pub fn ready_within(&self) -> Duration {
-        Duration::from_secs(self.ready_within)
+        self.ready_within.unwrap_or(READY_WITHIN_DEFAULT)
     }
 
     /// Time limit for calls in flight when the faults end.
@@ -133,14 +140,14 @@ impl RunArguments {
             savers,
             rivals: self.rivals,
             idlers: if self.length() < IDLERS_FROM { Idlers::None } else { Idlers::Some },
-            pause_max: Duration::from_millis(self.pause_ms),
+            pause_max: self.pause_ms.unwrap_or(PAUSE_DEFAULT),
         }
     }
 
     /// The command that reproduces this run.
     pub fn reproduction_command(&self, seed: u64) -> String {
         let kind = self.plan;
-        let (command, seconds) = (Program::THIS.command(), self.length().as_secs());
+        let (command, seconds) = (Program::THIS.command(), self.length().as_secs_f64());
         format!("{command} run --plan {kind} --seed {seed} --seconds {seconds}{}", self.non_default_options())
     }
 
@@ -164,8 +171,11 @@ impl RunArguments {
             }
         }
         add(self.rivals != RIVALS_DEFAULT, format!("--rivals {}", self.rivals));
-        add(self.pause_ms != PAUSE_MS_DEFAULT, format!("--pause-ms {}", self.pause_ms));
-        add(self.ready_within != READY_WITHIN_DEFAULT, format!("--ready-within {}", self.ready_within));
+        let (pause, ready_within) = (self.size().pause_max, self.ready_within());
+        add(pause != PAUSE_DEFAULT, format!("--pause-ms {}", pause.as_nanos() as f64 / 1e6));
+        add(ready_within != READY_WITHIN_DEFAULT, format!("--ready-within {}", ready_within.as_secs_f64()));
+        let progress_within = self.progress_within.as_secs_f64();
+        add(self.progress_within != STALL_MAX, format!("--progress-within {progress_within}"));
         add(self.no_power_cut, "--no-power-cut".into());
         add(self.cluster.is_some(), "--cluster DIR".into());
         given
@@ -197,7 +207,7 @@ mod tests {
         assert_eq!(non_default_options(""), "");
         for given in [
             " --customer-nodes --operations 900 --clients 50 --rivals 6 --pause-ms 0 --ready-within 15 --no-power-cut",
-            " --tls --sellers 1 --shoppers 2 --savers 5 --rivals 0",
+            " --tls --sellers 1 --shoppers 2 --savers 5 --rivals 0 --progress-within 60",
             " --cluster DIR",
         ] {
             assert_eq!(non_default_options(given), given);
@@ -211,6 +221,13 @@ mod tests {
         let again = run_arguments(line).reproduction_command(7);
         assert!(again.starts_with(&format!("{} run ", Program::THIS.command())), "{again}");
         assert!(again.ends_with("--plan replica-kill --seed 7 --seconds 120 --rivals 0"), "{again}");
+    }
+
+    #[test]
+    fn durations_with_units_are_reproduced() {
+        let line = "run --minutes 1500ms --pause-ms 1s --ready-within 2m";
+        let again = run_arguments(line.split(' ')).reproduction_command(7);
+        assert!(again.ends_with("--seconds 1.5 --pause-ms 1000 --ready-within 120"), "{again}");
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! Faults cut only their victims' links, so the nodes that no fault hits can talk to each other. What nodes say
 //! of their own health excuses nothing, except that a restarted process counts as down until it is ready.
+//!
+//! A slow host needs a higher limit, which short faults and short runs would never reach. So they go on while writes
+//! are stalled: a slow cluster resumes, and one that hangs exceeds any limit. See [`Stalls`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,14 +21,16 @@ use agora_workload::internal::Canary;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::faults::{Bar, Fault};
 use crate::report::{is_customer_write, is_product_write};
 use crate::subject::Subject;
 
+/// The default limit, and the lowest.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
 /// Clients that think for longer may pause their writes by chance.
-pub(crate) const THINK_TIME_MAX: Duration = Duration::from_millis(500);
+const THINK_TIME_MAX: Duration = Duration::from_millis(500);
 const REFUSALS_BEFORE_PAYMENT: [&str; 4] =
     ["cart_empty", "insufficient_stock", "item_not_found", "purchase_conflict"];
 
@@ -43,8 +48,16 @@ impl Writes {
         Writes { what: format!("the {}", tier_name(group)), needs: vec![group], successes, attempts: None }
     }
 
+    /// The clients' writes that must progress, if they pause for at most `think_time`.
+    pub fn of_workload(history: &[Event], think_time: Duration) -> Vec<Self> {
+        if think_time > THINK_TIME_MAX {
+            return Vec::new();
+        }
+        Writes::of_clients(history).into_iter().chain([Writes::of_purchases(history)]).collect()
+    }
+
     /// Through a frontend, a write to either database may need the other one too.
-    pub fn of_clients(history: &[Event]) -> [Self; 2] {
+    fn of_clients(history: &[Event]) -> [Self; 2] {
         let of = |database: Role, is_write: fn(&Action) -> bool| {
             let done = history.iter().filter(|event| event.is_ok() && is_write(&event.action));
             Writes {
@@ -58,7 +71,7 @@ impl Writes {
     }
 
     /// A payment progresses if it is approved or declined. A purchase that is refused before it pays does not count.
-    pub fn of_purchases(history: &[Event]) -> Self {
+    fn of_purchases(history: &[Event]) -> Self {
         let (mut successes, mut attempts) = (Vec::new(), Vec::new());
         for event in history.iter().filter(|event| matches!(event.action, Action::MakePurchase(_))) {
             match &event.answer {
@@ -117,8 +130,47 @@ impl Canaries {
         Ok(canaries)
     }
 
+    pub fn stalls(&self, recorder: &Arc<Recorder>, think_time: Duration, limit: Duration) -> Stalls {
+        let canaries = self.successes.iter().map(|(_, successes)| Arc::clone(successes)).collect();
+        Stalls { canaries, recorder: Arc::clone(recorder), think_time, limit }
+    }
+
     pub fn stop(self) -> Vec<Writes> {
         self.successes.iter().map(|(role, times)| Writes::direct(*role, times.lock().clone())).collect()
+    }
+}
+
+/// A live view of the writes that [`check`] judges afterwards.
+#[derive(Clone, Debug)]
+pub(crate) struct Stalls {
+    canaries: Vec<Successes>,
+    recorder: Arc<Recorder>,
+    think_time: Duration,
+    limit: Duration,
+}
+
+impl Stalls {
+    /// Waits until each stall that has lasted [`STALL_MAX`] ends or reaches the limit. With the default limit, that is now.
+    pub async fn wait_out(&self) {
+        let since_ns = self.recorder.now_ns().saturating_sub(STALL_MAX.as_secs() * 1_000_000_000);
+        let resumed = async {
+            while !self.has_progressed(since_ns) {
+                sleep(WRITE_EVERY).await;
+            }
+        };
+        let resumed = timeout(self.limit.saturating_sub(STALL_MAX), resumed);
+        // Clients stop at the operation limit.
+        self.recorder.full().run_until_cancelled(resumed).await;
+    }
+
+    fn has_progressed(&self, since_ns: u64) -> bool {
+        let is_recent = |successes: &[u64]| successes.last().is_some_and(|at| *at >= since_ns);
+        let of_clients = self.recorder.inspect(|history| {
+            let earlier = history.iter().rposition(|event| event.end_ns.is_some_and(|end| end < since_ns));
+            Writes::of_workload(&history[earlier.unwrap_or(0)..], self.think_time)
+        });
+        of_clients.iter().all(|writes| is_recent(&writes.successes))
+            && self.canaries.iter().all(|successes| is_recent(&successes.lock()))
     }
 }
 
@@ -157,12 +209,18 @@ async fn write(mut writer: Writer, recorder: Arc<Recorder>, successes: Successes
                 successes.lock().push(recorder.now_ns());
             }
         });
-        tokio::time::sleep(WRITE_EVERY).await;
+        sleep(WRITE_EVERY).await;
         while in_flight.try_join_next().is_some() {}
     }
 }
 
-pub(crate) fn check(config: &ClusterConfig, writes: &[Writes], bars: &[Bar], run: Range<u64>) -> Check {
+pub(crate) fn check(
+    config: &ClusterConfig,
+    writes: &[Writes],
+    bars: &[Bar],
+    run: Range<u64>,
+    limit: Duration,
+) -> Check {
     let (mut examined, mut wrong, mut longest) = (0, Vec::new(), 0);
     let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();
     for kind @ Writes { what, needs, successes, .. } in writes {
@@ -172,7 +230,7 @@ pub(crate) fn check(config: &ClusterConfig, writes: &[Writes], bars: &[Bar], run
                 let (from, to) = kind.attempted(gap.from.max(span.start), gap.to.min(span.end));
                 examined += 1;
                 longest = longest.max(to - from);
-                if Duration::from_nanos(to - from) >= STALL_MAX {
+                if Duration::from_nanos(to - from) >= limit {
                     let active = bars.iter().filter(|bar| bar.from_ns < to && from < hit_until(bar));
                     let faults: String = active.map(|bar| format!("\n{bar}")).collect();
                     let (from, to) = (seconds(from), seconds(to));
@@ -182,7 +240,10 @@ pub(crate) fn check(config: &ClusterConfig, writes: &[Writes], bars: &[Bar], run
         }
     }
     let note = Some(format!("the longest stall of a connected majority took {:.1} s", seconds(longest)));
-    let guarantee = "a connected majority acknowledges a write at least every 10 s";
+    let guarantee = match limit {
+        STALL_MAX => "a connected majority acknowledges a write at least every 10 s",
+        _ => "a connected majority acknowledges a write within the time of --progress-within",
+    };
     Check { note, ..Check::told("progress", guarantee, examined, &wrong) }
 }
 
@@ -244,10 +305,14 @@ mod tests {
     }
 
     fn is_violated(writes: &[Writes], bars: &[Bar]) -> bool {
+        exceeds(STALL_MAX, writes, bars)
+    }
+
+    fn exceeds(limit: Duration, writes: &[Writes], bars: &[Bar]) -> bool {
         let mut config = agora_admin::internal::standard(7000, "data".into()).unwrap();
         agora_admin::internal::set_ledger_members(&mut config, 3);
         config.financial.members[0].name = "financial-1".into();
-        check(&config, writes, bars, 0..30 * SECOND).broken()
+        check(&config, writes, bars, 0..30 * SECOND, limit).broken()
     }
 
     fn product(seconds: &[u64]) -> [Writes; 1] {
@@ -260,6 +325,35 @@ mod tests {
         for successes in [&[10, 18, 27][..], &[9, 19, 27], &[9, 18, 20], &[]] {
             assert!(is_violated(&product(successes), &[]), "{successes:?}");
         }
+    }
+
+    #[test]
+    fn a_higher_limit_allows_only_shorter_stalls() {
+        assert!(!exceeds(2 * STALL_MAX, &product(&[5, 24]), &[]));
+        assert!(exceeds(2 * STALL_MAX, &product(&[5, 25]), &[]));
+    }
+
+    /// How long `wait_out` waits if the canary resumes after `resumes_s`, and clients never write.
+    async fn waited_s(limit_s: u64, think_time: Duration, resumes_s: u64) -> u64 {
+        let (recorder, canary) = (Arc::new(Recorder::new(Instant::now(), 1, None)), Successes::default());
+        let (canaries, limit) = (vec![Arc::clone(&canary)], Duration::from_secs(limit_s));
+        tokio::spawn(async move {
+            sleep(Duration::from_secs(resumes_s)).await;
+            canary.lock().push(u64::MAX);
+        });
+        let began = tokio::time::Instant::now();
+        Stalls { canaries, recorder, think_time, limit }.wait_out().await;
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_is_waited_out_until_writes_resume_or_it_reaches_the_limit() {
+        let only_canaries = 2 * THINK_TIME_MAX;
+        assert_eq!(waited_s(60, only_canaries, 0).await, 0);
+        assert_eq!(waited_s(60, only_canaries, 20).await, 20);
+        assert_eq!(waited_s(60, only_canaries, 1_000).await, 50);
+        assert_eq!(waited_s(60, THINK_TIME_MAX, 0).await, 50, "the clients' writes count too");
+        assert_eq!(waited_s(10, THINK_TIME_MAX, 1_000).await, 0, "the default limit delays nothing");
     }
 
     #[test]

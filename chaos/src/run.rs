@@ -175,7 +175,8 @@ async fn record_phases(
         Arc::clone(&timeline),
         arguments.ready_within(),
     )
-    .with_disks(testbed.mounted.0.clone());
+    .with_disks(testbed.mounted.0.clone())
+    .with_stalls(canaries.stalls(&recorder, size.pause_max, arguments.progress_within));
     if let Some(ails) = plan.background() {
         timeline.add(Happening::Background { ails });
     }
@@ -352,12 +353,10 @@ impl Recording {
         let ends = history.iter().filter_map(|event| event.end_ns);
         let end_ns = ends.chain(timeline.last().map(|entry| entry.at_ns)).max().unwrap_or_default();
         let bars = bars(&timeline, end_ns);
-        if arguments.size().pause_max <= liveness::THINK_TIME_MAX {
-            self.writes.extend(Writes::of_clients(&history));
-            self.writes.push(Writes::of_purchases(&history));
-        }
+        self.writes.extend(Writes::of_workload(&history, arguments.size().pause_max));
         if kept_running {
-            checks.push(liveness::check(&self.config, &self.writes, &bars, from_ns..until_ns));
+            let limit = arguments.progress_within;
+            checks.push(liveness::check(&self.config, &self.writes, &bars, from_ns..until_ns, limit));
         }
         let availability = Availability::of(&history, &bars, from_ns, until_ns);
         // The final power cut does not count: the workload has stopped by then.
@@ -443,6 +442,9 @@ async fn run_fault_phase(
             _ => (faults.await, None),
         };
         interrupt.run_until_cancelled(recorder.full().run_until_cancelled(time_limit)).await;
+        if outcome.0.is_ok() {
+            interrupt.run_until_cancelled(injector.wait_out_stalls()).await;
+        }
         stop_work.cancel();
         outcome
     };

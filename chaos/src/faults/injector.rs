@@ -20,6 +20,7 @@ use super::disks::Disks;
 use super::fault::{Count, Fault, Means, Target};
 use super::plan::{Plan, Step};
 use super::timeline::{Happening, Timeline};
+use crate::liveness::Stalls;
 use crate::subject::{Subject, SubjectError};
 
 /// Time limit for resolving a target. There may be no leader to kill.
@@ -70,6 +71,7 @@ pub struct Injector {
     pub(super) ready_within: Duration,
     network: Option<Network>,
     disks: Disks,
+    stalls: Option<Stalls>,
     pub(super) timeline: Arc<Timeline>,
     /// Victims that have not recovered yet.
     pub(super) hit: Arc<Mutex<BTreeSet<String>>>,
@@ -97,13 +99,25 @@ impl Injector {
         timeline: Arc<Timeline>,
         ready_within: Duration,
     ) -> Self {
-        let (hit, may_exit, unruly) = Default::default();
-        Injector { cluster, ready_within, network, disks: Disks::default(), timeline, hit, may_exit, unruly }
+        let (disks, stalls, hit, may_exit, unruly) = Default::default();
+        Injector { cluster, ready_within, network, disks, stalls, timeline, hit, may_exit, unruly }
     }
 
     /// Makes every kill a power cut of these disks.
     pub(crate) fn with_disks(self, disks: Disks) -> Self {
         Injector { disks, ..self }
+    }
+
+    /// Makes every gray fault last while writes are stalled.
+    pub(crate) fn with_stalls(self, stalls: Stalls) -> Self {
+        Injector { stalls: Some(stalls), ..self }
+    }
+
+    /// See [`Stalls::wait_out`].
+    pub(crate) async fn wait_out_stalls(&self) {
+        if let Some(stalls) = &self.stalls {
+            stalls.wait_out().await;
+        }
     }
 
     /// Runs the plan, and waits for its victims to recover.
@@ -131,6 +145,9 @@ impl Injector {
     ) -> Result<(), InjectError> {
         let begin = Instant::now();
         let mut active = JoinSet::new();
+        // Each of these is injected once, however long the recoveries before it take.
+        let mut owed: BTreeSet<Fault> =
+            plan.steps.iter().filter(|step| step.patient).map(|step| step.fault).collect();
         for (index, step) in plan.steps.iter().enumerate() {
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -138,7 +155,7 @@ impl Injector {
                 () = sleep_until(begin + step.at) => {}
             }
             let (fault, target) = (step.fault, step.target.to_string());
-            if begin.elapsed() > plan.length {
+            if !owed.remove(&fault) && begin.elapsed() > plan.length {
                 // Earlier steps used up the time waiting for targets.
                 let why = "the run is over".to_owned();
                 self.timeline.add(Happening::LeftOut { fault, target, why });
@@ -153,6 +170,8 @@ impl Injector {
                 names = self.choose(step).await;
             }
             if names.is_empty() {
+                // The cluster has not recovered, so the other steps would wait as long in vain.
+                owed.clear();
                 let why = "too many processes are down, or none has that role".to_owned();
                 self.timeline.add(Happening::LeftOut { fault, target, why });
                 continue;
@@ -303,7 +322,10 @@ impl Injector {
         };
         let part = format!("{}, {gray}", step.target);
         self.timeline.add(Happening::Began { fault, process: process.clone(), part });
-        let hold = stop.run_until_cancelled(sleep(step.lasts));
+        let hold = stop.run_until_cancelled(async {
+            sleep(step.lasts).await;
+            self.wait_out_stalls().await;
+        });
         if gray == Gray::StarvedCpu {
             cluster.starve(name, hold).await.map_err(SubjectError::from)?;
         } else {

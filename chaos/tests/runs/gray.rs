@@ -18,23 +18,23 @@ fn assert_black_holes_outlasted_the_check(report: &Value) {
 #[test]
 #[ignore = "slow"]
 fn writes_continue_under_gray_faults() {
-    assert_black_holes_outlasted_the_check(
-        &Run::start("--plan gray --seconds 60", seed(), None).ends_with(0),
-    );
+    assert_black_holes_outlasted_the_check(&Run::holds("--plan gray", 60, seed(), None).1);
 }
 
 #[test]
 #[ignore = "slow"]
 fn writes_continue_under_gray_faults_with_tls() {
-    let mut run = Run::start("--plan gray --seconds 45 --tls", seed() + 1, None);
-    assert_black_holes_outlasted_the_check(&run.ends_with(0));
+    let (run, report) = Run::holds("--plan gray --tls", 45, seed() + 1, None);
+    assert_black_holes_outlasted_the_check(&report);
     assert!(agora_process::ClusterFile::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
 }
 
-/// The violations of a run in which these nodes look healthy and refuse all writes for a while.
+/// The violations of a run in which these nodes look healthy and refuse all writes for longer than the default limit.
 #[cfg(feature = "sabotage")]
 fn stall(nodes: &[&str]) -> Vec<String> {
-    let mut run = Run::start("--plan replica-kill --seconds 20 --no-power-cut", seed(), None);
+    let mut strict = std::process::Command::new(env!("CARGO_BIN_EXE_chaos"));
+    strict.arg("run");
+    let mut run = Run::start_with(strict, "--plan replica-kill --seconds 30 --no-power-cut", seed(), None);
     run.tool.wait_for_output("product term");
     let directory = run.data().join("sabotage");
     std::fs::create_dir_all(&directory).unwrap();

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod cpu;
 mod gray;
 #[cfg(feature = "sabotage")]
 mod injected_bugs;
@@ -14,6 +13,19 @@ mod run;
 #[allow(dead_code, reason = "each test program uses a part of it")]
 #[path = "../../../cluster/tests/common/tool.rs"]
 mod tool;
+
+/// `chaos run`, with a progress check that only a hang fails. `agora bench` measures the speed of failover.
+fn chaos_run() -> std::process::Command {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_chaos"));
+    command.args(["run", "--progress-within", "60"]);
+    command
+}
+
+/// Doubles the length of a run until it has done the work that its test needs, which `run` tells by returning it.
+/// `run` panics on anything that is wrong, so no failure is retried.
+fn until_enough<T>(seconds: u64, run: impl FnMut(u64) -> Option<T>) -> T {
+    [1, 2, 4, 8].map(|times| times * seconds).into_iter().find_map(run).expect("no run did enough")
+}
 
 /// The first seed, unless `AGORA_SEED` overrides it. It is fixed because exploration is left to longer runs,
 /// and its plan kills a process even in the shortest run here.

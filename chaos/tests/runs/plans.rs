@@ -3,29 +3,30 @@
 //! `cargo test -p chaos --features sabotage --test runs plans:: -- --ignored`
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use agora_chaos::faults::{CustomerNodes, Fault, Kind, Plan, Reach, Target};
 use serde_json::Value;
 
-use crate::cpu::Permit;
 use crate::run::Run;
-use crate::seed;
+use crate::{chaos_run, seed, until_enough};
 
 /// `seconds` must cover the plan's opening, which injects each of its faults once.
 fn holds(plan: &str, seconds: u64, faults: &[&str], more: &[&str]) -> Value {
-    with_growing_duration(seconds, |seconds| holds_with(plan, seconds, seed(), faults, more))
-}
-
-/// Extends a run that was too short: on a busy machine, slow recoveries delay the faults that follow.
-fn with_growing_duration(seconds: u64, run: impl Fn(u64) -> Option<Value>) -> Value {
-    [1_u64, 2, 4].into_iter().find_map(|times| run(times * seconds)).expect("it was too short each time")
+    until_enough(seconds, |seconds| holds_with(plan, seconds, seed(), faults, more))
 }
 
 /// Like [`holds`], with the first seed whose opening injects these faults into these targets.
-fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[(&[Fault], Target)]) {
-    let report = with_growing_duration(seconds, |seconds| {
+fn holds_hitting(
+    kind: Kind,
+    plan: &str,
+    seconds: u64,
+    faults: &[&str],
+    hits: &[(&[Fault], Target)],
+    more: &[&str],
+) {
+    let report = until_enough(seconds, |seconds| {
         let length = Duration::from_secs(seconds);
         let begins_with_all = |seed: &u64| {
             let drawn = Plan::draw(kind, *seed, length, CustomerNodes::Spared, Reach::Everything);
@@ -35,7 +36,7 @@ fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[
             })
         };
         let seed = (seed()..).take(1_000_000).find(begins_with_all).unwrap();
-        holds_with(plan, seconds, seed, faults, &[])
+        holds_with(plan, seconds, seed, faults, more)
     });
     let begun: BTreeSet<&str> =
         timeline_entries(&report, "began").map(|entry| text(&entry["part"])).collect();
@@ -44,14 +45,13 @@ fn holds_hitting(kind: Kind, plan: &str, seconds: u64, faults: &[&str], hits: &[
     }
 }
 
-/// Returns the report, or `None` if the run was too short for the opening.
+/// Returns the report, or `None` if a check had nothing to examine.
 fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str]) -> Option<Value> {
-    let _permit = Permit::for_run(&[&[plan], more].concat());
     let directory = tempfile::tempdir().unwrap();
     let seed = seed.to_string();
-    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+    let output = chaos_run()
         .envs(crate::HISTORY_ON_DISK)
-        .args(["run", "--plan", plan, "--seconds", &seconds.to_string(), "--seed", &seed])
+        .args(["--plan", plan, "--seconds", &seconds.to_string(), "--seed", &seed])
         .args(more)
         .arg("--data")
         .arg(directory.path().join("data"))
@@ -74,19 +74,8 @@ fn holds_with(plan: &str, seconds: u64, seed: u64, faults: &[&str], more: &[&str
     let report = directory.path().join("report.json");
     let report: Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
     assert_quorums_remained(&report);
-    if opening_skipped_any(&report, faults) {
-        println!("{plan} had too little time: {text}");
-        return None;
-    }
     assert_injected(&report, faults, &text);
     Some(report)
-}
-
-/// Whether the opening skipped one of these faults.
-fn opening_skipped_any(report: &Value, faults: &[&str]) -> bool {
-    let timeline = report["timeline"].as_array().unwrap();
-    let first = |fault: &&str| timeline.iter().find(|entry| entry["fault"] == *fault);
-    faults.iter().filter_map(first).any(|entry| entry["what"] == "left_out")
 }
 
 fn text(value: &Value) -> &str {
@@ -171,7 +160,7 @@ fn sequencers_may_die() {
 fn links_may_break() {
     let faults = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     let minority: &[Fault] = &[Fault::Isolate, Fault::Disconnect];
-    holds_hitting(Kind::Partitions, "partitions", 15, &faults, &[(minority, Target::CustomerMinority)]);
+    holds_hitting(Kind::Partitions, "partitions", 15, &faults, &[(minority, Target::CustomerMinority)], &[]);
 }
 
 #[test]
@@ -180,7 +169,7 @@ fn disks_may_be_slow_or_full_or_gone() {
     let faults =
         ["wipe", "kill", "kill-all", "roll", "kill-everything", "slow-disk", "stuck-disk", "full-disk"];
     let hits = [(&[Fault::KillAll][..], Target::ProductGroup)];
-    holds_hitting(Kind::Disks, "disks", 25, &faults, &hits);
+    holds_hitting(Kind::Disks, "disks", 25, &faults, &hits, &[]);
 }
 
 #[test]
@@ -200,17 +189,8 @@ fn backups_under_load_and_faults_balance_and_restore() {
 #[test]
 #[ignore = "slow"]
 fn groups_may_be_resized_while_members_fail() {
-    let _permit = Permit::exclusive();
-    let directory = tempfile::tempdir().unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
-        .args(["run", "--plan", "membership", "--seconds", "15", "--seed", &seed().to_string()])
-        .arg("--data")
-        .arg(directory.path().join("data"))
-        .output()
-        .unwrap();
-    let [text, log] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    let printed = format!("{text}{log}");
-    assert!(output.status.success() && text.contains("All guarantees held"), "{printed}");
+    let printed = Run::holds("--plan membership", 15, seed(), None).0.tool.output();
+    assert!(printed.contains("All guarantees held"), "{printed}");
     for group in ["customer", "product", "financial"] {
         for change in ["added", "removed"] {
             assert!(printed.contains(&format!("{change} {group}")), "{printed}");
@@ -221,7 +201,7 @@ fn groups_may_be_resized_while_members_fail() {
 #[test]
 #[ignore = "slow"]
 fn mishaps_are_noticed_and_give_no_wrong_answer() {
-    let report = Run::start("--plan mishaps --seconds 20 --tls", seed(), None).ends_with(0);
+    let report = Run::holds("--plan mishaps --tls", 20, seed(), None).1;
     let wiped = timeline_entries(&report, "began").filter(|entry| entry["fault"] == "wipe");
     let (groups, mishaps): (BTreeSet<_>, BTreeSet<_>) =
         wiped.map(|entry| text(&entry["part"]).split_once(", ").unwrap()).unzip();
@@ -241,9 +221,20 @@ fn backups_restore_with_tls() {
     holds("backup", 8, &["kill", "pause"], &["--tls"]);
 }
 
+/// `.ci/run` selects this run by its name, so no other test's name may begin with it.
 #[test]
 #[ignore = "slow"]
 fn everything_may_happen() {
+    everything_holds(&["--tls"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn without_tls_everything_may_happen() {
+    everything_holds(&[]);
+}
+
+fn everything_holds(more: &[&str]) {
     let processes = ["kill", "terminate", "pause", "wipe", "kill-all", "kill-everything", "roll"];
     let links = ["isolate", "disconnect", "deafen", "mute", "slow", "cut-link", "cut-one-way", "bad-links"];
     let machines = ["clock-ahead", "clock-behind", "slow-disk", "stuck-disk", "full-disk"];
@@ -253,18 +244,17 @@ fn everything_may_happen() {
         (&[Fault::KillAll], Target::CustomerGroup),
     ];
     let faults = [&processes[..], &links, &machines].concat();
-    holds_hitting(Kind::Everything, "everything", 45, &faults, &hits);
+    holds_hitting(Kind::Everything, "everything", 45, &faults, &hits, more);
 }
 
 /// A fault that can't be injected fails the run, but says nothing about the cluster.
 #[test]
 #[ignore = "slow"]
 fn a_failed_injection_is_not_a_violation() {
-    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let (data, report) = (directory.path().join("data"), directory.path().join("report.json"));
-    let mut chaos = Command::new(env!("CARGO_BIN_EXE_chaos"))
-        .args(["run", "--plan", "clocks", "--seconds", "4", "--seed", "21"])
+    let mut chaos = chaos_run()
+        .args(["--plan", "clocks", "--seconds", "4", "--seed", "21"])
         .arg("--data")
         .arg(&data)
         .arg("--json")

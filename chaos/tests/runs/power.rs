@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use nix::unistd::geteuid;
 
-use crate::cpu::Permit;
 use crate::run::Run;
-use crate::seed;
-use crate::tool::Tool;
+use crate::tool::{TIMEOUT, Tool};
+use crate::{chaos_run, seed};
 
 fn can_mount() -> bool {
     let works = |program, arguments: &[&str]| {
@@ -36,7 +35,7 @@ fn loop_devices(directory: &Path) -> usize {
 
 /// The kernel detaches them in the background.
 fn assert_no_loop_device_stays(directory: &Path) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + TIMEOUT;
     while loop_devices(directory) > 0 {
         assert!(Instant::now() < deadline, "loop devices are left in {}", directory.display());
         std::thread::sleep(Duration::from_millis(50));
@@ -47,8 +46,7 @@ fn assert_no_loop_device_stays(directory: &Path) {
 #[ignore = "slow"]
 fn acknowledged_writes_survive_power_cuts() {
     if can_mount() {
-        let mut run = Run::start("--plan power --seconds 20 --tls", seed(), None);
-        let report = run.ends_with(0);
+        let (run, report) = Run::holds("--plan power --tls", 20, seed(), None);
         assert_eq!(report["plan"]["kind"], "power");
         assert_eq!(report["bars"][0]["fault"], "kill-everything");
         assert_no_loop_device_stays(run.data().parent().unwrap());
@@ -60,24 +58,26 @@ fn acknowledged_writes_survive_power_cuts() {
 #[ignore = "slow"]
 fn faked_fsyncs_survive_killing_everything_but_not_a_power_cut() {
     if can_mount() {
-        Run::start("--plan replica-kill --seconds 10", seed(), Some("fake-fsync")).ends_with(0);
-        let mut run = Run::start("--plan power --seconds 15", seed(), Some("fake-fsync"));
-        let found = crate::run::violations(&run.ends_with(1));
-        // A slow machine causes neither.
-        let is_loss =
-            |violation: &String| ["carts: ", "sessions: "].iter().any(|check| violation.starts_with(check));
-        assert!(found.iter().any(is_loss), "{found:#?}");
-        assert_no_loop_device_stays(run.data().parent().unwrap());
+        Run::holds("--plan replica-kill", 10, seed(), Some("fake-fsync"));
+        // A cut loses something only if clients have written since the kernel's last writeback.
+        crate::until_enough(15, |seconds| {
+            let mut run =
+                Run::start(&format!("--plan power --seconds {seconds}"), seed(), Some("fake-fsync"));
+            let code = run.tool.wait_for_clean_exit();
+            assert_no_loop_device_stays(run.data().parent().unwrap());
+            println!("{}", run.tool.output());
+            let found = (code == Some(1)).then(|| crate::run::violations(&run.ends_with(1)))?;
+            found.into_iter().find(|it| it.starts_with("carts: ") || it.starts_with("sessions: "))
+        });
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn an_interrupted_or_killed_run_leaves_no_loop_device() {
-    let _permit = Permit::shared();
     for signal in [Signal::SIGINT, Signal::SIGKILL].into_iter().filter(|_| can_mount()) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
-        command.args(["run", "--plan", "power", "--seed", &seed().to_string()]);
+        let mut command = chaos_run();
+        command.args(["--plan", "power", "--seed", &seed().to_string()]);
         let mut tool = Tool::start(command);
         tool.wait_for_output("processes are ready");
         let data = tool.files().remove(0);

@@ -2,28 +2,27 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use agora_cluster::{Cluster, Ports, StartOptions};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use crate::cpu::Permit;
-use crate::tool::{Tool, force_shutdown};
-
-/// Generous: the machine may be busy.
-const READY_TIMEOUT: Duration = Duration::from_secs(180);
+use crate::tool::{TIMEOUT, Tool, force_shutdown};
+use crate::{chaos_run, until_enough};
 
 fn chaos(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_chaos")).args(args).output().unwrap()
+    chaos_run().args(args).output().unwrap()
 }
 
-/// A short run, followed by a longer one if a busy machine made it inconclusive.
-fn run_conclusively(run: impl Fn(&str) -> Output) -> Output {
-    let output = run("6");
-    let is_vacuous = String::from_utf8_lossy(&output.stdout).contains("Inconclusive");
-    if is_vacuous { run("30") } else { output }
+/// A short run that gave every check something to examine. If it passed, it also `has_done_enough`.
+fn run_conclusively(run: impl Fn(&str) -> Output, has_done_enough: impl Fn() -> bool) -> Output {
+    until_enough(6, |seconds| {
+        let output = run(&seconds.to_string());
+        let is_vacuous = String::from_utf8_lossy(&output.stdout).contains("Inconclusive");
+        let is_too_short = is_vacuous || output.status.success() && !has_done_enough();
+        (!is_too_short).then_some(output)
+    })
 }
 
 fn json(path: &Path) -> Value {
@@ -33,13 +32,11 @@ fn json(path: &Path) -> Value {
 #[test]
 #[ignore = "slow"]
 fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
-    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let (history, reports) = (directory.path().join("history.jsonl"), directory.path().join("reports"));
     let seed = seed();
-    let output = run_conclusively(|seconds| {
+    let run = |seconds: &str| {
         chaos(&[
-            "run",
             "--plan",
             "replica-kill",
             "--seconds",
@@ -53,6 +50,11 @@ fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
             "--data",
             directory.path().join(format!("data-{seconds}")).to_str().unwrap(),
         ])
+    };
+    let output = run_conclusively(run, || {
+        let lines = std::fs::read_to_string(&history).unwrap();
+        let has_fulfilled_an_order = lines.contains(r#""key":"line:"#);
+        has_fulfilled_an_order && lines.lines().count() > 100
     });
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
@@ -90,9 +92,7 @@ fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
         assert!(event["client"].is_u64() && event["op"].is_string() && event["key"].is_string(), "{line}");
         operations += 1;
     }
-    // On a starved machine, a run may end before a seller attends to a sale.
-    assert!(operations < 1_000 || lines.contains(r#""key":"line:"#), "no order was fulfilled");
-    assert!(operations > 100 && operations >= report["availability"]["operations"].as_u64().unwrap());
+    assert!(operations >= report["availability"]["operations"].as_u64().unwrap());
 
     let program = &report["program"];
     let armed = program["armed"].as_bool().unwrap();
@@ -137,21 +137,21 @@ fn assert_offline_verdicts(history: &Path) {
 #[test]
 #[ignore = "slow"]
 fn a_hundred_clients_see_no_error_while_frontends_die_one_after_the_other() {
-    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
     let seed = seed();
-    let run = ["run", "--plan", "frontends", "--clients", "100", "--seed", &seed];
-    let output = run_conclusively(|seconds| {
-        chaos(&[&run[..], &["--seconds", seconds, "--json", report.to_str().unwrap()]].concat())
-    });
+    let run = ["--plan", "frontends", "--clients", "100", "--seed", &seed];
+    let output = run_conclusively(
+        |seconds| chaos(&[&run[..], &["--seconds", seconds, "--json", report.to_str().unwrap()]].concat()),
+        || json(&report)["availability"]["ok"].as_u64() > Some(100),
+    );
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     let report = json(&report);
     let figures = &report["availability"];
     assert_eq!((&figures["failed"], &figures["unknown"]), (&0.into(), &0.into()), "{text}");
     assert_eq!(report["call_errors"].as_object().unwrap().len(), 0, "{text}");
-    assert!(figures["ok"].as_u64().unwrap() > 100 && text.contains("killed"), "{text}");
+    assert!(text.contains("killed"), "{text}");
 }
 
 fn seed() -> String {
@@ -162,14 +162,12 @@ fn seed() -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_running_cluster_survives_two_runs() {
-    let _permit = Permit::shared();
     an_existing_cluster_survives(2, |_| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_running_cluster_may_have_tls() {
-    let _permit = Permit::exclusive();
     let certificates = tempfile::tempdir().unwrap();
     an_existing_cluster_survives(1, |options| options.enable_tls(certificates.path()).unwrap()).await;
 }
@@ -179,7 +177,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
     let data = directory.path().join("data");
     let mut options = StartOptions::standard(&data, Ports::Free).unwrap();
     options.program = Some(env!("CARGO_BIN_EXE_chaos").into());
-    options.ready_within = READY_TIMEOUT;
+    options.ready_within = TIMEOUT;
     configure(&mut options);
     let cluster = Cluster::start(options).await.unwrap();
     let _control = agora_cluster::serve_control(cluster.clone(), CancellationToken::new()).unwrap();
@@ -189,9 +187,9 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
         let (data, seed) = (data.clone(), seed.clone());
         tokio::task::spawn_blocking(move || {
             let cluster = ["--cluster", data.to_str().unwrap(), "--seed", &seed];
-            run_conclusively(|seconds| {
-                chaos(&[&["run", "--plan", plan, "--seconds", seconds][..], &cluster].concat())
-            })
+            let run =
+                |seconds: &str| chaos(&[&["--plan", plan, "--seconds", seconds][..], &cluster].concat());
+            run_conclusively(run, || true)
         })
     };
     for _ in 0..runs {
@@ -203,7 +201,7 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
     for plan in ["partitions", "gray", "power", "mishaps"] {
         assert_eq!(run(plan).await.unwrap().status.code(), Some(2), "its links and disks are out of reach");
     }
-    cluster.wait_ready(READY_TIMEOUT).await.unwrap();
+    cluster.wait_ready(TIMEOUT).await.unwrap();
     cluster.stop().await;
     assert_eq!(run("replica-kill").await.unwrap().status.code(), Some(2), "the cluster has stopped");
 }
@@ -211,10 +209,9 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
 #[test]
 #[ignore = "slow"]
 fn an_interrupted_run_leaves_nothing_behind() {
-    let _permit = Permit::shared();
     let run = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
-        command.args(["run", "--plan", "replica-kill", "--seconds", "60", "--seed", &seed()]);
+        let mut command = chaos_run();
+        command.args(["--plan", "replica-kill", "--seconds", "600", "--seed", &seed()]);
         let mut tool = Tool::start(command);
         tool.wait_for_output(" is killed");
         assert_eq!(tool.files().len(), 1, "it keeps its data somewhere");
@@ -232,11 +229,10 @@ fn an_interrupted_run_leaves_nothing_behind() {
 #[test]
 #[ignore = "slow"]
 fn a_run_ends_at_its_operation_limit() {
-    let _permit = Permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let report = directory.path().join("report.json");
     let seed = seed();
-    let run = ["run", "--plan", "replica-kill", "--seconds", "600", "--operations", "400", "--seed", &seed];
+    let run = ["--plan", "replica-kill", "--seconds", "600", "--operations", "400", "--seed", &seed];
     let output = chaos(&[&run[..], &["--json", report.to_str().unwrap()]].concat());
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("(400 operations): no further calls"), "{text}");
@@ -252,12 +248,11 @@ fn a_run_ends_at_its_operation_limit() {
 #[test]
 #[ignore = "slow"]
 fn a_run_is_checked_even_if_its_files_can_not_be_written() {
-    let _permit = Permit::shared();
     let seed = seed();
     let directory = tempfile::tempdir().unwrap();
     // A failed run would leave its default data directory behind.
     let data = ["--data", directory.path().to_str().unwrap()];
-    let run = ["run", "--plan", "frontends", "--seconds", "4", "--seed", &seed];
+    let run = ["--plan", "frontends", "--seconds", "4", "--seed", &seed];
     let output = chaos(&[&run[..], &data, &["--history", "/dev/full", "--json", "/dev/full"]].concat());
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(2), "{text}");
@@ -273,19 +268,16 @@ fn a_run_is_checked_even_if_its_files_can_not_be_written() {
 fn invalid_arguments_exit_with_status_2() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("precious"), "data").unwrap();
-    let output = chaos(&["run", "--seconds", "1", "--data", directory.path().to_str().unwrap()]);
+    let output = chaos(&["--seconds", "1", "--data", directory.path().to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("is not empty"));
     let nothing = directory.path().join("nothing");
-    assert_eq!(
-        chaos(&["run", "--seconds", "1", "--cluster", nothing.to_str().unwrap()]).status.code(),
-        Some(2)
-    );
-    assert_eq!(chaos(&["run", "--seconds", "0"]).status.code(), Some(2));
-    assert_eq!(chaos(&["run", "--plan", "nonsense"]).status.code(), Some(2));
+    assert_eq!(chaos(&["--seconds", "1", "--cluster", nothing.to_str().unwrap()]).status.code(), Some(2));
+    assert_eq!(chaos(&["--seconds", "0"]).status.code(), Some(2));
+    assert_eq!(chaos(&["--plan", "nonsense"]).status.code(), Some(2));
     // Output paths are checked before anything starts.
     let unwritable = nothing.join("report.json");
-    let output = chaos(&["run", "--seconds", "1", "--json", unwritable.to_str().unwrap()]);
+    let output = chaos(&["--seconds", "1", "--json", unwritable.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));
     assert!(output.stdout.is_empty() && String::from_utf8_lossy(&output.stderr).contains("can't create"));
 }

@@ -5,25 +5,38 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::cpu::Permit;
 use crate::tool::Tool;
 
 pub struct Run {
     pub tool: Tool,
     directory: tempfile::TempDir,
-    _permit: Permit,
 }
 
 impl Run {
     pub fn start(arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
-        let arguments = Vec::from_iter(arguments.split(' '));
-        let _permit = Permit::for_run(&arguments);
+        Run::start_with(crate::chaos_run(), arguments, seed, sabotage)
+    }
+
+    /// `command` is `chaos run`.
+    pub fn start_with(mut command: Command, arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
         let directory = tempfile::tempdir().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
         command.current_dir(&directory).env("AGORA_SABOTAGE", sabotage.unwrap_or_default());
-        command.args(["run", "--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
-        command.args(arguments).envs(crate::HISTORY_ON_DISK);
-        Run { tool: Tool::start(command), directory, _permit }
+        command.args(["--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
+        command.args(arguments.split(' ')).envs(crate::HISTORY_ON_DISK);
+        Run { tool: Tool::start(command), directory }
+    }
+
+    /// A run of at least `seconds` that gave every check something to examine, and passed. Also returns its report.
+    pub fn holds(arguments: &str, seconds: u64, seed: u64, sabotage: Option<&str>) -> (Run, Value) {
+        crate::until_enough(seconds, |seconds| {
+            let mut run = Run::start(&format!("{arguments} --seconds {seconds}"), seed, sabotage);
+            run.tool.wait_for_clean_exit();
+            if run.tool.output().contains("Inconclusive") {
+                return None;
+            }
+            let report = run.ends_with(0);
+            Some((run, report))
+        })
     }
 
     pub fn data(&self) -> PathBuf {

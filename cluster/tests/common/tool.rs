@@ -14,8 +14,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
-/// Generous: the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// The deadline of every wait. It only catches a hang.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// After this delay a second signal is no longer debounced.
 const PAST_DEBOUNCE: Duration = Duration::from_millis(1_200);
 /// Makes the command log the signals that it handles.
@@ -113,7 +113,10 @@ impl Tool {
 }
 
 /// Freezes a command's children and interrupts it twice, so that it must kill them instead of waiting.
-/// Returns its exit code and output. Retries, since a busy machine may be slow.
+/// Returns its exit code and output.
+///
+/// Only an exit within the grace period proves that it did not wait, and a child may escape between the launcher's
+/// SIGCONT and the next SIGSTOP. An attempt that proves nothing is repeated.
 pub fn force_shutdown(start: impl Fn() -> Tool) -> (Option<i32>, String) {
     let mut attempts = Vec::new();
     for _ in 0..ATTEMPTS {

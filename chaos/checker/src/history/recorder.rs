@@ -119,6 +119,12 @@ impl Recorder {
         self.state.lock().counts
     }
 
+    /// Reads the operations so far, in completion order. Clients wait meanwhile.
+    #[doc(hidden)]
+    pub fn inspect<T>(&self, read: impl FnOnce(&[Event]) -> T) -> T {
+        read(&self.state.lock().events)
+    }
+
     /// Takes all operations, in completion order, and the result of writing the file.
     pub fn finish(&self) -> (Vec<Event>, io::Result<()>) {
         let mut state = self.state.lock();
