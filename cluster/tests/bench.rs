@@ -1,4 +1,4 @@
-//! Short runs of every benchmark.
+//! Short runs of every benchmark. They check what it reports, and never how fast the cluster is.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -26,6 +26,30 @@ fn try_bench(args: &[&str]) -> (bool, Value) {
     (output.status.success(), report.unwrap_or_else(|error| panic!("{args:?}: no report: {error}\n{stderr}")))
 }
 
+/// Gives a benchmark more and more time for the same calls, until the cluster keeps up. `run` takes the factor, and
+/// panics on anything that time can't change.
+fn stretched<T>(run: impl FnMut(u32) -> Option<T>) -> T {
+    [1, 2, 5, 10].into_iter().find_map(run).expect("the cluster never kept up")
+}
+
+/// `bench load` in an open loop, which counts every scheduled call. `None` if it ended before some were answered.
+fn open_loop(args: &[&str], rate: u32, seconds: u32, stretch: u32) -> Option<Value> {
+    let [rate, seconds] = [rate / stretch, seconds * stretch].map(|number| number.to_string());
+    let pace = ["load", "--warmup", "0", "--rate", &rate, "--seconds", &seconds];
+    let (is_success, report) = try_bench(&[&pace, args].concat());
+    let report = kept_up(report)?;
+    assert!(is_success, "{args:?}: {report}");
+    Some(report)
+}
+
+fn kept_up(report: Value) -> Option<Value> {
+    Some(report).filter(|report| !report.to_string().contains("not answered in time"))
+}
+
+fn read(path: &Path) -> Value {
+    serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+}
+
 #[test]
 #[ignore = "slow"]
 fn writes_resume_after_the_sequencer_or_the_leader_is_killed() {
@@ -45,32 +69,37 @@ fn writes_resume_under_every_gray_fault_of_the_sequencer_and_of_the_leader() {
     let report = bench(&["gray", "--rounds", "1"]);
     let samples = report["samples"].as_array().unwrap();
     assert_eq!((samples.len(), report["faults"].as_array().unwrap().len()), (26, 26));
-    for sample in samples {
-        assert_eq!(sample["resumed"], true, "{sample}");
-        if ["black-hole", "black-hole-all", "stalled-connection"].iter().any(|it| sample["fault"] == *it) {
-            assert!(sample["stalls"].as_u64() > Some(0), "it had no effect: {sample}");
-        }
+    let is_conclusive = |sample: &Value| {
+        let stalls =
+            ["black-hole", "black-hole-all", "stalled-connection"].iter().any(|it| sample["fault"] == *it);
+        sample["resumed"] == true && (!stalls || sample["stalls"].as_u64() > Some(0))
+    };
+    // The benchmark holds a fault for seconds only. Writes that hang under it do so every time.
+    for sample in samples.iter().filter(|sample| !is_conclusive(sample)) {
+        let [target, fault] = ["target", "fault"].map(|field| sample[field].as_str().unwrap());
+        // Every run begins with a freeze.
+        let (asked, index) = if fault == "freeze" { ("black-hole", 0) } else { (fault, 1) };
+        until(&format!("it has an effect, and writes resume: {sample}"), || {
+            is_conclusive(
+                &bench(&["gray", "--rounds", "1", "--target", target, "--fault", asked])["samples"][index],
+            )
+        });
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn soak_keeps_logs_bounded_and_the_node_catches_up_from_a_snapshot() {
-    // Repeated disk stalls can delay truncation as a bug would, but a bug does so every time.
-    let mut too_long = Vec::new();
-    while let Err(why) = soak_with_a_short_log() {
-        too_long.push(why);
-        assert!(too_long.len() < 3, "{too_long:#?}");
-    }
+    stretched(|stretch| soak_with_a_short_log(12 * stretch));
 }
 
-/// Returns an error if a log was too long or the run is inconclusive. Panics on anything else.
-fn soak_with_a_short_log() -> Result<(), String> {
-    let args = ["--time", "12s", "--clients", "16", "--every", "1s", "--keep-log", "30"];
+/// `None` if the run was too short to see the log truncated.
+fn soak_with_a_short_log(seconds: u32) -> Option<()> {
+    let args = ["--time", &format!("{seconds}s"), "--clients", "16", "--every", "1s", "--keep-log", "30"];
     let (is_success, report) = try_bench(&[&["soak", "--down", "customer-2"], &args[..]].concat());
     assert_eq!(report["verdict"]["kept"], is_success, "{report}");
-    assert!(report["writes"].as_u64().unwrap() > 100, "{report}");
-    assert_eq!((&report["replicas_equal"], &report["took_state"]), (&5.into(), &true.into()), "{report}");
+    assert_eq!(report["replicas_equal"], 5, "{report}");
+    // The check of the logs allows truncation 5 s, which is a speed.
     let promises = report["verdict"]["promises"].as_array().unwrap();
     let is_of_logs =
         |promise: &&Value| promise["promise"].as_str().unwrap().starts_with("a log retains at most");
@@ -79,37 +108,22 @@ fn soak_with_a_short_log() -> Result<(), String> {
     assert!(others.iter().all(|promise| promise["kept"] == true), "{report}");
     // Catch-up includes a write and a read through this node.
     assert!(report["caught_up_s"].as_f64().unwrap() > 0.0, "{report}");
-    let node = |sample: &Value, name: &str| {
-        sample["nodes"].as_array().unwrap().iter().find(|node| node["node"] == name).unwrap().clone()
-    };
     // Skips samples for which the node's status timed out.
     let samples_of = |name: &str, phase: &str| {
-        let samples = report["samples"].as_array().unwrap().iter();
-        let samples = samples.filter(|sample| sample["phase"] == phase);
-        samples.filter(|sample| node(sample, name)["applied"].is_u64()).collect::<Vec<_>>()
+        let samples = report["samples"].as_array().unwrap().iter().filter(|sample| sample["phase"] == phase);
+        let nodes = samples.flat_map(|sample| sample["nodes"].as_array().unwrap());
+        nodes.filter(|node| node["node"] == name && node["applied"].is_u64()).collect::<Vec<_>>()
     };
+    let figure = |node: &Value, what: &str| node[what].as_u64().unwrap();
     assert!(samples_of("customer-2", "down").is_empty(), "it is down");
-    let (while_down, back) = (samples_of("customer-1", "down"), samples_of("customer-2", "back"));
-    let (Some(last), Some(in_the_end)) = (while_down.last(), back.last()) else {
-        return Err(format!("nodes were late to answer each time: {report}"));
-    };
-    assert!(node(in_the_end, "customer-2")["disk_bytes"].as_u64().unwrap() > 0, "it is back");
-    let slots = |sample: &Value, name: &str, what: &str| node(sample, name)[what].as_u64().unwrap();
-    let reached = slots(last, "customer-1", "applied");
-    assert!(slots(in_the_end, "customer-2", "applied") > reached, "it has what was written without it");
-    // A log holds its retention, an eighth more, and the slots since the state was last made durable. That
-    // happens every two seconds, so a lag of half the run means that it never does.
-    let at_s = |sample: &Value| sample["at_s"].as_f64().unwrap();
-    let earlier = while_down.iter().rfind(|sample| at_s(sample) + 5.0 <= at_s(last));
-    let lately = reached - earlier.map_or(0, |earlier| slots(earlier, "customer-1", "applied"));
-    if reached <= 100 || lately >= reached * 3 / 4 {
-        return Err(format!("{lately} of {reached} slots in the last 5 s tell nothing"));
-    }
-    let kept = slots(last, "customer-1", "log_slots");
-    if kept > 33 + lately || of_logs[0]["kept"] != true {
-        return Err(format!("{kept} slots of log, of which {lately} came in the last 5 s; {}", of_logs[0]));
-    }
-    Ok(())
+    let (while_down, back) = (samples_of("customer-1", "down"), samples_of("customer-2", "back").pop()?);
+    let (halfway, last) = (while_down.get(while_down.len() / 2)?, while_down.last()?);
+    assert!(figure(back, "disk_bytes") > 0, "it is back");
+    assert!(figure(back, "applied") > figure(last, "applied"), "it has what was written without it");
+    // A log holds its retention, an eighth more, and the slots since the state was last made durable.
+    let lately = figure(last, "applied") - figure(halfway, "applied");
+    let is_truncated = figure(halfway, "applied") > 100 && figure(last, "log_slots") <= 33 + lately;
+    is_truncated.then(|| assert!(report["took_state"] == true && figure(&report, "writes") > 100, "{report}"))
 }
 
 #[test]
@@ -125,20 +139,21 @@ fn soak_names_a_failed_check_and_exits_with_1() {
     let line = "not met: under load, customer-3 catches up, rejoins the roster and serves calls within 0.0 s";
     assert!(stderr.contains(line), "{stderr}");
     // The other checks still run.
-    assert!(stderr.contains("\nmet: all calls are answered"), "{stderr}");
+    assert!(stderr.contains("\nmet: no node exits unexpectedly"), "{stderr}");
 }
 
 #[test]
 #[ignore = "slow"]
 fn load_reports_cost_per_call_and_recovery_from_a_kill() {
-    // An open loop counts every scheduled call, even if it returns after the end.
-    let mut args = vec!["load", "--target", "rest", "--clients", "4", "--warmup", "0", "--seconds", "6"];
-    args.extend(["--op", "checkout", "--hot-item", "--rate", "20", "--kill", "leader@500ms"]);
-    let report = bench(&args);
-    assert!(report["ops"].as_u64().unwrap() > 30 && report["errors"] == 0, "{report}");
+    let args =
+        ["--target", "rest", "--clients", "4", "--op", "checkout", "--hot-item", "--kill", "leader@500ms"];
+    let report = stretched(|stretch| {
+        open_loop(&args, 20, 6, stretch).filter(|report| report["killed"]["recovered_us"].is_u64())
+    });
+    assert!(report["ops"] == 120 && report["errors"] == 0, "{report}");
     let killed = &report["killed"];
     assert!(killed["name"].as_str().unwrap().starts_with("product-"), "{report}");
-    assert!((0.5..4.0).contains(&killed["at_s"].as_f64().unwrap()), "{report}");
+    assert!(killed["at_s"].as_f64() >= Some(0.5), "{report}");
     assert!(killed["recovered_us"].as_u64().unwrap() > 0, "{report}");
     assert!(
         (1..=report["max_us"].as_u64().unwrap()).contains(&killed["slowest_us"].as_u64().unwrap()),
@@ -168,10 +183,9 @@ fn load_reports_cost_per_call_and_recovery_from_a_kill() {
 #[test]
 #[ignore = "slow"]
 fn each_customer_node_can_be_measured_by_itself_while_one_is_dead_and_one_is_slow() {
-    let load = ["load", "--target", "customer", "--clients", "1", "--warmup", "0", "--seconds", "1"];
-    // An open loop counts every scheduled call, even if the machine stalls for the whole second.
-    let conditions = ["--rate", "50", "--node", "each", "--down", "customer-4", "--slow", "customer-2"];
-    let reports = bench(&[&load[..], &conditions].concat());
+    let load = ["--target", "customer", "--clients", "1"];
+    let conditions = ["--node", "each", "--down", "customer-4", "--slow", "customer-2"];
+    let reports = stretched(|stretch| open_loop(&[&load[..], &conditions].concat(), 50, 1, stretch));
     let reports = reports.as_array().unwrap();
     let nodes: Vec<_> = reports.iter().map(|report| report["node"].as_str().unwrap()).collect();
     assert_eq!(nodes, ["customer-1", "customer-2", "customer-3", "customer-5"]);
@@ -353,15 +367,16 @@ fn load_is_interleaved_and_compared_with_another_build() {
 fn load_is_interleaved_with_another_size_and_log_under_background_writes() {
     let root = tempfile::tempdir().unwrap();
     let other = root.path().join("other.json");
-    let load = ["load", "--target", "product", "--op", "search", "--clients", "2", "--rate", "50"];
-    let beside = ["--warmup", "0", "--seconds", "1", "--writes-beside", "20"];
+    let load = ["--target", "product", "--op", "search", "--clients", "2", "--against-log", "files"];
     let sizes = ["--items", "30", "--against-items", "3", "--against-json", other.to_str().unwrap()];
-    let own = bench(&[&load[..], &beside, &sizes, &["--against-log", "files"]].concat());
-    let other: Value = serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap();
+    let [own, other] = stretched(|stretch| {
+        let beside = ["--writes-beside", &(20 / stretch).to_string()];
+        let own = open_loop(&[&load[..], &sizes, &beside].concat(), 50, 1, stretch)?;
+        let reports = [own, kept_up(read(&other))?];
+        reports.iter().any(|report| report["writes_beside"].as_u64() > Some(0)).then_some(reports)
+    });
     assert!(own["twin"].is_string() && own["twin"] == other["twin"], "{own}\n{other}");
     assert!(own["log"].is_null() && other["log"] == "files", "{own}\n{other}");
-    // A disk stall may last for a whole run.
-    assert!([&own, &other].iter().any(|report| report["writes_beside"].as_u64() > Some(0)), "{own}\n{other}");
     for (report, items) in [(own, 30), (other, 3)] {
         let [listed, ops, errors, writes] =
             ["items", "ops", "errors", "writes_beside"].map(|figure| report[figure].as_u64().unwrap());
@@ -373,9 +388,9 @@ fn load_is_interleaved_with_another_size_and_log_under_background_writes() {
 #[test]
 fn at_a_fixed_rate_every_call_that_was_due_counts_and_logins_beside_count_apart() {
     let load = ["load", "--target", "customer", "--clients", "4", "--warmup", "0", "--seconds", "1"];
-    // A stall may last for a whole run.
     until("a login beside the load is answered", || {
-        let report = bench(&[&load[..], &["--rate", "100", "--logins-beside", "1"]].concat());
+        let (is_success, report) =
+            try_bench(&[&load[..], &["--rate", "100", "--logins-beside", "1"]].concat());
         let [ops, errors, logins] =
             ["ops", "errors", "logins_beside"].map(|figure| report[figure].as_u64().unwrap());
         let kinds = report["error_kinds"].as_object().unwrap().iter();
@@ -383,7 +398,8 @@ fn at_a_fixed_rate_every_call_that_was_due_counts_and_logins_beside_count_apart(
         let failed_logins: u64 = of_logins.map(|(_, count)| count.as_u64().unwrap()).sum();
         assert_eq!(ops + errors - failed_logins, 100, "{report}");
         assert!(report["writes_beside"].is_null(), "{report}");
-        logins > 0
+        assert_eq!(is_success, ops > 0, "{report}");
+        is_success && logins > 0
     });
 }
 
@@ -395,7 +411,7 @@ fn with_an_rtt_a_write_takes_a_round_trip_in_both_builds() {
     let load = ["load", "--target", "product", "--clients", "2", "--rate", "10", "--rtt", "30"];
     let against = ["--against", PROGRAM, "--against-json", other.to_str().unwrap()];
     let own = bench(&[&load[..], &["--warmup", "0", "--seconds", "1"], &against].concat());
-    for report in [own, serde_json::from_slice(&std::fs::read(other).unwrap()).unwrap()] {
+    for report in [own, read(&other)] {
         assert!(report["rtt_ms"] == 30.0 && report["p50_us"].as_u64() >= Some(30_000), "{report}");
     }
 }

@@ -1,5 +1,6 @@
 //! All clocks are stepped: expiry follows elapsed time, and dates follow the clocks.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use agora_clients::model::Page;
@@ -12,7 +13,9 @@ use agora_proto::{customer, product};
 use bytes::Bytes;
 use tokio::time::sleep;
 
-use crate::common::{Launcher, TIMEOUT, done, small_cluster_of, until, until_replicas_agree, write};
+use crate::common::{
+    Launcher, TIMEOUT, answered, done, small_cluster_of, until, until_replicas_agree, write,
+};
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 const DAY_MS: i64 = 86_400_000;
@@ -56,13 +59,20 @@ async fn abandon_purchase(file: &ClusterFile, item: ItemId) -> u64 {
     reserve(file, 1, item).await
 }
 
-/// Buys a unit, and returns how far its date is ahead of the true time.
-async fn date_error_ms(buyer: &BuyerClient, item: ItemId) -> i64 {
+/// How far a value lies outside the range in which it is expected, however long the calls around it took.
+fn distance(value: i64, expected: RangeInclusive<i64>) -> u64 {
+    value.abs_diff(value.clamp(*expected.start(), *expected.end()))
+}
+
+/// Buys a unit, and returns whether its date is this far ahead of the true time.
+async fn is_dated_ahead(buyer: &BuyerClient, item: ItemId, ahead_ms: i64) -> bool {
     buyer.add_to_cart(item, 1).await.unwrap();
+    let before_ms = now_ms();
     buyer.purchase(&card()).await.unwrap();
+    let during_ms = before_ms..=now_ms();
     let at = buyer.purchases(&Page::default()).await.unwrap().purchases.remove(0).at.unwrap();
     let at = humantime::parse_rfc3339(&at).unwrap().duration_since(std::time::UNIX_EPOCH).unwrap();
-    at.as_secs() as i64 * 1000 - now_ms()
+    distance(at.as_millis() as i64 - ahead_ms, during_ms) < 15_000
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,35 +98,39 @@ async fn log_time_follows_elapsed_time_across_clock_steps() {
     assert_eq!(old_login.cart().await.unwrap_err().code(), Some("invalid_session"));
     let seller: SellerClient = log_in(&file.seller, "mina").await;
     let buyer: BuyerClient = log_in(&file.buyer, "ada").await;
-    assert!((date_error_ms(&buyer, plenty).await - DAY_MS).abs() < 15_000);
+    assert!(is_dated_ahead(&buyer, plenty, DAY_MS).await);
     until("status shows the skew", || done(&["status"], &file.data).contains("product-2 +86400.0 s"));
     launcher.crash();
 
     set_clocks(&file, 0);
     let _launcher = Launcher::up(&config);
     let (began, first_hold_ms) = (Instant::now(), abandon_purchase(&file, last).await);
+    let first_held = Instant::now();
     while buyer.item(last).await.unwrap().quantity == 0 {
         assert!(began.elapsed() < TIMEOUT, "the abandoned purchase still holds the last unit");
         sleep(Duration::from_millis(500)).await;
     }
     assert!(began.elapsed() > Duration::from_secs(15), "the purchase's lease was cut short");
-    assert!(date_error_ms(&buyer, plenty).await.abs() < 15_000);
+    assert!(is_dated_ahead(&buyer, plenty, 0).await);
     let again = seller.with_key("last").register_item(&lamp("Last", 1)).await;
-    assert_eq!(again.unwrap().quantity, 1, "the key is a minute old");
+    assert_eq!(again.unwrap().quantity, 1, "the key has not expired");
 
     // The login and the key outlive both steps. After the second, the client's clock is too far ahead for sessions.
     let units = seller.with_key("once").update_units(last, 1).await.unwrap();
     for (purchase, ahead_ms) in [(2, 3 * DAY_MS), (3, -3 * DAY_MS)] {
         set_clocks(&file, ahead_ms);
-        while (date_error_ms(&buyer, plenty).await - ahead_ms).abs() > 15_000 {
-            assert!(began.elapsed() < 2 * TIMEOUT, "dates do not follow the clocks");
+        let stepped = Instant::now();
+        while !is_dated_ahead(&buyer, plenty, ahead_ms).await {
+            assert!(stepped.elapsed() < TIMEOUT, "dates do not follow the clocks");
             sleep(Duration::from_millis(200)).await;
         }
+        let least_ms = first_held.elapsed().as_millis() as i64;
         let elapsed_ms = reserve(&file, purchase, plenty).await - first_hold_ms;
-        assert!(elapsed_ms.abs_diff(began.elapsed().as_millis() as u64) < 10_000, "{elapsed_ms}");
+        let expected_ms = least_ms..=began.elapsed().as_millis() as i64;
+        assert!(distance(elapsed_ms as i64, expected_ms) < 10_000, "{elapsed_ms}");
         assert_eq!(seller.with_key("once").update_units(last, 1).await.unwrap(), units);
     }
     let keyless = reqwest::Client::new().delete(format!("http://{}/v1/cart", file.buyer[0].address));
-    assert_eq!(keyless.bearer_auth(buyer.token().unwrap()).send().await.unwrap().status(), 204);
+    assert_eq!(answered(keyless.bearer_auth(buyer.token().unwrap())).await.status(), 204);
     until_replicas_agree("customer", 3, &file.data);
 }

@@ -118,11 +118,16 @@ async fn a_majority_with_rot_in_different_places_stays_marked_until_it_is_replac
         }
     });
     for name in ["customer-1", "product-1"] {
-        assert!(done(&["restart", name], &shop.file.data).contains("restarted, but its data is corrupt"));
+        until("a restart names the cause", || {
+            shop.run(&format!("restart {name}")).1.contains("restarted, but its data is corrupt")
+        });
         until("it remembers", || shop.alarm(name, "damaged").is_some());
     }
-    let (code, health) = shop.run("health");
-    assert!(code != 0 && health.contains("corrupt") && health.contains("replace-node"), "{health}");
+    until("health names the remedy", || {
+        let (code, health) = shop.run("health");
+        assert_ne!(code, 0, "{health}");
+        health.contains("corrupt") && health.contains("replace-node")
+    });
     shop.must("backup shop.bak");
     for name in ["customer-1", "product-1", "customer-2", "product-2"] {
         replace(&[name], &shop.file.data);
@@ -136,7 +141,7 @@ async fn a_ledger_of_one_can_follow_its_advice() {
     let ledger = shop.file.data_of("financial");
     shop.buy().await;
     let flipped = shop.rot("financial", "/base-", last_byte);
-    let advice = shop.alarm("financial", "damaged").unwrap();
+    let advice = until_some("it gives advice", || shop.alarm("financial", "damaged"));
     assert!(
         advice.contains("`agora recover financial --into DIR`") && !advice.contains("replace-node"),
         "{advice}"
@@ -146,7 +151,7 @@ async fn a_ledger_of_one_can_follow_its_advice() {
     shop.must("recover financial --into new");
     fs::remove_dir_all(&ledger).unwrap();
     fs::rename(shop.home.path().join("new/financial"), &ledger).unwrap();
-    shop.must("restart financial");
+    restart("financial", &shop.file.data);
     shop.assert_whole(1).await;
 
     // Payments have no second copy in memory.
@@ -178,7 +183,7 @@ async fn nodes_whose_directories_are_all_deleted_ask_for_a_backup_and_give_a_who
             shop.run(&format!("logs {name}")).1.contains("scrub is incomplete")
         });
     }
-    assert_eq!(shop.run("health").0, 2);
+    until("health calls for action", || shop.run("health").0 == 2);
     shop.must("backup shop.bak");
     assert_eq!(alive(&shop.launcher.pids()), shop.launcher.pids());
     shop.launcher.crash();

@@ -1,8 +1,8 @@
 //! Client sessions and the deduplication budget, through real frontends.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use agora_clients::{BuyerClient, Error, SellerClient};
+use agora_clients::{BuyerClient, SellerClient};
 use agora_db_client::{Database, Options, Product, Schema};
 use agora_machine::CLUSTER_VERSION;
 use agora_proto::common::{Code, Idempotency};
@@ -11,7 +11,7 @@ use agora_proto::system::Sequence;
 use futures::{StreamExt, stream};
 use serde_json::json;
 
-use crate::common::{Launcher, TIMEOUT, done, ready, restart, small_cluster, write};
+use crate::common::{Launcher, TIMEOUT, answered, done, ready, restart, small_cluster, until, write};
 use crate::market::{card, lamp, sign_up, until_version};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +60,7 @@ async fn calls_without_a_key_share_the_frontends_sessions() {
     for name in ["mina", "omar", "sam"] {
         let seller: SellerClient = sign_up(&file.seller, name).await;
         let keyless = http.delete(&url).bearer_auth(seller.token().unwrap());
-        assert_eq!(keyless.send().await.unwrap().status(), 404);
+        assert_eq!(answered(keyless).await.status(), 404);
     }
     assert_eq!(ready("product-1", &file.data)["client_sessions"], 1);
 }
@@ -90,7 +90,7 @@ async fn a_user_cannot_acknowledge_the_call_of_another() {
     let (url, key) = (format!("http://{}/v1/session", file.buyer[0].address), call.following().new_key());
     for _attempt in 0..2 {
         let logout = reqwest::Client::new().delete(&url).bearer_auth(ada.token().unwrap());
-        assert_eq!(logout.header("Idempotency-Key", &key).send().await.unwrap().status(), 204);
+        assert_eq!(answered(logout.header("Idempotency-Key", &key)).await.status(), 204);
     }
 }
 
@@ -116,14 +116,16 @@ async fn only_the_user_who_fills_the_table_gets_429() {
     let codes: Vec<_> = stream::iter(0..12_000).map(&remove_nothing).buffered(256).collect().await;
     assert_eq!((codes[0], codes[11_999]), (Code::ItemNotFound, Code::RateLimited));
 
-    let refused =
-        heavy.with_deadline(Duration::from_secs(3)).with_key("k").register_item(&lamp("A", 1)).await;
-    assert!(
-        matches!(&refused, Err(Error::Unavailable(why)) if why.code == Some("rate_limited")),
-        "{refused:?}"
-    );
+    // The client library would retry it until its deadline.
+    let listing = reqwest::Client::new().post(file.url(file.seller[0].address) + "/v1/items");
+    let listing = listing.bearer_auth(heavy.token().unwrap()).header("Idempotency-Key", "k");
+    let refused = answered(listing.json(&lamp("A", 1))).await;
+    assert_eq!(refused.status(), 429);
+    assert_eq!(refused.json::<serde_json::Value>().await.unwrap()["code"], "rate_limited");
     light.with_key("k").register_item(&lamp("B", 1)).await.unwrap();
     heavy.register_item(&lamp("C", 1)).await.unwrap();
-    let status = done(&["status"], &file.data);
-    assert!(status.contains("idempotency keys 768") && status.contains("of 1.0 MiB"), "{status}");
+    until("status shows the table's size", || {
+        let status = done(&["status"], &file.data);
+        status.contains("idempotency keys 768") && status.contains("of 1.0 MiB")
+    });
 }

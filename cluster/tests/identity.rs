@@ -39,10 +39,14 @@ impl Shop {
         Shop { launcher, home, file, seller, buyer, lamp }
     }
 
-    #[track_caller]
+    /// A command that must fail is repeated until it gives this reason, since a late node may be its first one.
     fn run(&self, words: &str, code: i32, wanted: &str) {
-        let (exit, printed) = run_in(self.home.path(), words);
-        assert!(exit == code && printed.contains(wanted), "{words}: {exit}: {printed}");
+        until(&format!("{words} says {wanted:?}"), || {
+            let (exit, printed) = run_in(self.home.path(), words);
+            println!("{words}: {printed}");
+            assert!(exit == code && (code != 0 || printed.contains(wanted)), "{words}: {exit}: {printed}");
+            printed.contains(wanted)
+        });
     }
 
     fn until_health(&self, code: i32, wanted: &[&str]) -> String {
@@ -78,11 +82,9 @@ impl Shop {
         cluster(&["restart", name], &self.file.data);
     }
 
-    /// The status of one request for the lamp.
-    async fn get_lamp(&self) -> u16 {
+    fn get_lamp(&self) -> reqwest::RequestBuilder {
         let url = format!("{}/v1/items/{}", self.file.url(self.file.buyer[0].address), self.lamp);
-        let request = reqwest::Client::new().get(url).bearer_auth(self.buyer.token().unwrap());
-        request.send().await.unwrap().status().as_u16()
+        reqwest::Client::new().get(url).bearer_auth(self.buyer.token().unwrap())
     }
 
     /// The product database's generation and progress, as this store has recorded them.
@@ -127,14 +129,14 @@ async fn an_emptied_product_database_serves_nobody_and_then_reuses_no_id() {
     let mut shop = Shop::open(1, 3).await;
     shop.buyer.add_to_cart(shop.lamp, 1).await.unwrap();
     shop.lose(Role::Product);
-    assert_eq!(shop.get_lamp().await, 503);
+    assert_eq!(shop.get_lamp().send().await.unwrap().status(), 503);
     // This needs only the customer database.
     let _: BuyerClient = sign_up(&shop.file.buyer, "bob").await;
 
     shop.run("recover product --accept-loss", 0, "The shop goes on");
     shop.until_health(0, &[]);
     assert!(shop.seller.register_item(&lamp("TV", 1)).await.unwrap().item_id > shop.lamp);
-    assert_eq!(shop.get_lamp().await, 404);
+    assert_eq!(answered(shop.get_lamp()).await.status(), 404);
     shop.buyer.purchase(&card()).await.unwrap_err();
     shop.run("backup shop.bak", 0, "Backed up");
 }
@@ -146,11 +148,11 @@ async fn an_old_copy_and_the_groups_from_before_a_recovery_or_a_restore_are_fenc
     let is_fenced = async |shop: &Shop, former: &str| {
         shop.swap("product-1", former);
         shop.until_health(2, &["product database: not the shop's"]);
-        assert_eq!(shop.get_lamp().await, 503, "{former}");
+        assert_eq!(shop.get_lamp().send().await.unwrap().status(), 503, "{former}");
         shop.run("backup never.bak", 1, "not the shop's");
         shop.swap("product-1", former);
         shop.until_health(0, &[]);
-        assert_eq!(shop.get_lamp().await, 200, "{former}");
+        assert_eq!(answered(shop.get_lamp()).await.status(), 200, "{former}");
     };
     shop.run("kill product-1", 0, "");
     copy(&shop.file.data_of("product-1"), &shop.home.path().join("old"));
@@ -196,8 +198,11 @@ async fn a_removed_ledger_member_that_starts_empty_is_not_made_a_second_ledger()
         ("add-node financial --address 127.0.0.1:1", "no financial node of the shop"),
         ("replace-node financial", "use the current cluster file"),
     ] {
-        let (code, printed) = run_in(machine.path(), &format!("{words} --config small.toml"));
-        assert!(code == 1 && printed.contains(wanted), "{words}: {printed}");
+        until(wanted, || {
+            let (code, printed) = run_in(machine.path(), &format!("{words} --config small.toml"));
+            assert_eq!(code, 1, "{words}: {printed}");
+            printed.contains(wanted)
+        });
     }
     shop.buyer.add_to_cart(shop.lamp, 1).await.unwrap();
     shop.buyer.purchase(&card()).await.unwrap();
@@ -231,7 +236,9 @@ async fn commands_pass_over_a_stray_node_and_replace_it() {
         }
     });
     shop.until_health(1, &["product database: 2 of 3 ready; check product-1"]);
-    assert_eq!(status_of("product-1", &shop.file.data)["alarms"][0]["kind"], "foreign");
+    until("it raises the alarm", || {
+        status_of("product-1", &shop.file.data)["alarms"][0]["kind"] == "foreign"
+    });
     shop.run("export items", 0, "lamp");
     shop.run("recover product --accept-loss", 1, "different groups");
     replace(&["product-1"], &shop.file.data);

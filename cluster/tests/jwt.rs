@@ -57,7 +57,7 @@ impl Shop {
     ) -> Value {
         let http = reqwest::Client::builder().no_proxy().build().unwrap();
         let request = request(http, self.file.url(self.file.buyer[frontend].address));
-        self.runtime.block_on(async { request.send().await?.json().await }).unwrap()
+        self.runtime.block_on(async { answered(request).await.json().await }).unwrap()
     }
 
     fn log_in(&self, frontend: usize, key: &str) -> String {
@@ -93,10 +93,11 @@ fn a_rotated_key_verifies_until_its_overlap_ends() {
     assert_eq!(shop.log_in(1, "old"), old, "a retry gets the first response");
     shop.stores.clear();
     shop.start_stores();
-    assert_eq!(shop.published_keys(), 2);
+    until("both keys are published", || shop.published_keys() == 2);
 
     shop.run("rotate-jwt-key --overlap 0s");
-    assert_eq!(shop.published_keys(), 1);
+    // A frontend publishes its cached keys if the database is late.
+    until("only the newest key is published", || shop.published_keys() == 1);
     until("both are refused", || [&new, &old].map(|token| shop.accepted_by(token)) == [[false; 2]; 2]);
     assert_eq!(shop.accepted_by(&shop.log_in(1, "newest")), [true; 2]);
 }

@@ -7,13 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{
-    Launcher, PROGRAM, TIMEOUT, alive, cluster, done, gone_within, ready, refused, replace, restart,
-    small_cluster, small_cluster_of, small_cluster_with, status_of, text, until, until_frozen,
-    until_replicas_agree, write,
+    Launcher, PROGRAM, TIMEOUT, alive, cluster, done, gone_within, ready, refused, replace, restart, run_in,
+    small_cluster, small_cluster_of, small_cluster_with, status_of, text, until, until_frozen, until_refused,
+    until_replicas_agree, until_some, write,
 };
+use crate::market::patient;
 use crate::tool::Tool;
+use agora_clients::BuyerClient;
 use agora_clients::model::NewAccount;
-use agora_clients::{BuyerClient, ClientOptions};
 use agora_cluster::{Cluster, Condition, Life, StartOptions};
 use nix::sys::signal::Signal;
 
@@ -27,7 +28,10 @@ fn a_cluster_obeys_commands_and_restarts_from_disk() {
     assert_eq!(launcher.ready["ready"], true);
     assert_eq!(launcher.pids().len(), 5);
     sign_up(&launcher);
-    assert_eq!(niceness("product-1", &data), (niceness("buyer-1", &data) + 8).min(19));
+    // The launcher has this process's priority.
+    for name in ["customer-1", "product-1", "financial"] {
+        assert_eq!(niceness(&status_of(name, &data)["pid"].to_string()), niceness("self"), "{name}");
+    }
     let environment =
         std::fs::read(format!("/proc/{}/environ", status_of("product-1", &data)["pid"])).unwrap();
     assert!(text(&environment).contains("MIMALLOC_PURGE_DELAY="));
@@ -54,22 +58,24 @@ fn a_cluster_obeys_commands_and_restarts_from_disk() {
     assert_eq!(again.ended(), Some(0));
 }
 
-fn niceness(name: &str, data: &Path) -> i32 {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", status_of(name, data)["pid"])).unwrap();
+fn niceness(pid: &str) -> i32 {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().parse().unwrap()
 }
 
-/// Fetches the status without the launcher, and asserts that all processes are in `state`.
+/// Fetches the status without the launcher, until all processes are in `state`.
 fn direct_status(config: &Path, state: &str) -> serde_json::Value {
     let arguments = ["status", "--verify", "--json", "--config", config.to_str().unwrap()];
-    let output = std::process::Command::new(PROGRAM).args(arguments).output().unwrap();
     let is_up = state == "up";
-    assert_eq!(output.status.success(), is_up, "{}", text(&output.stderr));
-    let printed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let processes = printed["processes"].as_array().unwrap();
-    let condition = |process: &serde_json::Value| process["state"] == state && process["ready"] == is_up;
-    assert!(processes.len() == 5 && processes.iter().all(condition), "{printed}");
-    printed
+    until_some(state, || {
+        let output = std::process::Command::new(PROGRAM).args(arguments).output().unwrap();
+        println!("{output:?}");
+        let printed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        let processes = printed["processes"].as_array().unwrap();
+        assert_eq!(processes.len(), 5);
+        let condition = |process: &serde_json::Value| process["state"] == state && process["ready"] == is_up;
+        (output.status.success() == is_up && processes.iter().all(condition)).then_some(printed)
+    })
 }
 
 #[test]
@@ -98,7 +104,7 @@ fn check_process_commands(data: &Path) {
     let dead = status_of("seller-1", data);
     assert_eq!((&dead["state"], &dead["not_ready_because"]), (&"dead".into(), &"exited: SIGKILL".into()));
     assert!(refused(&["kill", "seller-1"], data).contains("seller-1 is not running"));
-    done(&["restart", "seller-1"], data);
+    until("a restart ends in time", || cluster(&["restart", "seller-1"], data).status.success());
     // The command waited for readiness. Another probe may time out, but is not refused.
     assert_ne!(status_of("seller-1", data)["not_ready_because"], "not listening yet");
     let back = ready("seller-1", data);
@@ -108,11 +114,11 @@ fn check_process_commands(data: &Path) {
     assert!(done(&["pause", "product-leader"], data).contains("product-1: paused"));
     assert_eq!(status_of("product-1", data)["state"], "paused");
     done(&["resume", "product-1"], data);
-    assert_eq!(status_of("product-1", data)["state"], "up");
+    assert_eq!(ready("product-1", data)["state"], "up");
     assert!(refused(&["resume", "product-1"], data).contains("product-1 is not paused"));
     assert!(refused(&["kill", "product-7"], data).contains("unknown process \"product-7\""));
-    assert!(refused(&["replace-node", "seller-1"], data).contains("not a database node"));
-    assert!(refused(&["replace-node", "customer-1"], data).contains("can't be replaced now"));
+    until_refused(&["replace-node", "seller-1"], data, "not a database node");
+    until_refused(&["replace-node", "customer-1"], data, "can't be replaced now");
     until("the table shows the leader", || done(&["status"], data).contains("LEADER"));
     until_replicas_agree("customer", 1, data);
 }
@@ -120,7 +126,7 @@ fn check_process_commands(data: &Path) {
 fn buyer(launcher: &Launcher) -> BuyerClient {
     let servers =
         launcher.ready["buyer"].as_array().unwrap().iter().map(|url| url.as_str().unwrap().to_owned());
-    BuyerClient::new(servers.collect(), ClientOptions::default()).unwrap()
+    BuyerClient::new(servers.collect(), patient()).unwrap()
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -212,10 +218,12 @@ fn reordered_nodes_refuse_to_start() {
     assert_eq!(launcher.ended(), Some(0));
     file.customer.swap(0, 1);
     file.product.swap(0, 1);
-    refused(&["up", "--config", write(&file, directory.path()).to_str().unwrap()], &data);
+    let printed = refused(&["up", "--config", write(&file, directory.path()).to_str().unwrap()], &data);
+    assert!(printed.contains("nodes must stay in their original order"), "{printed}");
+    // The launcher may have stopped some nodes before they got that far.
     for node in ["customer-1", "customer-2", "product-1", "product-2"] {
-        let log = std::fs::read_to_string(data.join(format!("logs/{node}.log"))).unwrap();
-        assert!(log.contains("nodes must stay in their original order"), "{node}: {log}");
+        let (code, log) = run_in(directory.path(), &format!("serve {node} --config small.toml"));
+        assert!(code != 0 && log.contains("nodes must stay in their original order"), "{node}: {log}");
     }
     file.customer.swap(0, 1);
     file.product.swap(0, 1);

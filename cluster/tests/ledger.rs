@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::common::*;
-use crate::market::{card, lamp, log_in, sign_up};
+use crate::market::{PATIENT_PAYMENTS, card, lamp, log_in, sign_up};
 
 fn shop(data: &Path) -> ClusterFile {
     let mut file = small_cluster(data);
@@ -43,13 +43,10 @@ fn audited_purchases(data: &Path) -> u64 {
 }
 
 fn leader(data: &Path) -> String {
-    let mut leader = None;
-    until("the ledger has a leader", || {
-        leader =
-            processes(data).into_iter().find(|it| it["role"] == "financial" && it["raft_role"] == "leader");
-        leader.is_some()
+    let leader = until_some("the ledger has a leader", || {
+        processes(data).into_iter().find(|it| it["role"] == "financial" && it["raft_role"] == "leader")
     });
-    leader.unwrap()["name"].as_str().unwrap().to_owned()
+    leader["name"].as_str().unwrap().to_owned()
 }
 
 /// Purchases, none of which may fail.
@@ -118,7 +115,7 @@ async fn a_lone_ledger_grows_and_then_survives_the_loss_of_each_member() {
     load.assert_progress();
     done(&["resume", &frozen], &data);
     until_replicas_agree("financial", 3, &data);
-    assert!(refused(&["remove-node", "financial"], &data).contains("2 voters would be left"));
+    until_refused(&["remove-node", "financial"], &data, "2 voters would be left");
     done(&["add-node", "financial"], &data);
     remove("financial", &data);
     load.assert_progress();
@@ -150,7 +147,7 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     }
     done(&["kill", "financial"], &data);
     std::fs::remove_dir_all(data.join("financial")).unwrap();
-    done(&["restart", "financial"], &data);
+    restart_unready("financial", &data);
     // A frontend that has just started knows of no earlier payment.
     restart("buyer-1", &data);
 
@@ -174,7 +171,7 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     assert_eq!((&totals["approved"]["count"], &totals["voided_unseen"]), (&0.into(), &0.into()));
 
     let backup = directory.path().join("shop.bak");
-    assert!(refused(&["backup", backup.to_str().unwrap()], &data).contains("recover financial"));
+    until_refused(&["backup", backup.to_str().unwrap()], &data, "recover financial");
     assert!(!backup.exists());
 
     for expected in ["Rebuilt 3 charges", "the ledger had 3 already"] {
@@ -214,7 +211,7 @@ async fn a_second_ledger_is_neither_filled_nor_backed_up() {
     });
     restart("buyer-1", &data);
 
-    assert!(refused(&["recover", "financial"], &data).contains("belong to different groups"));
+    until_refused(&["recover", "financial"], &data, "belong to different groups");
     buy(&buyer, item).await;
     assert_eq!(audited_purchases(&data), 2);
 }
@@ -237,7 +234,7 @@ async fn recovery_voids_the_charge_of_an_aborted_purchase() {
     std::fs::remove_dir_all(file.data_of("financial")).unwrap();
     file.financial.approval_rate = 1.0;
     std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
-    done(&["restart", "financial"], &file.data);
+    restart_unready("financial", &file.data);
     done(&["recover", "financial"], &file.data);
     let agora_clients::model::Card { name, number, expiry, security_code } = card();
     let payment = Payment {
@@ -245,7 +242,7 @@ async fn recovery_voids_the_charge_of_an_aborted_purchase() {
         card: &Card { name, number, expiry, security_code },
         amount: Cents(2490),
     };
-    assert!(PaymentClient::new(url, Default::default()).unwrap().authorize(&payment).await.unwrap().approved);
+    assert!(PaymentClient::new(url, PATIENT_PAYMENTS).unwrap().authorize(&payment).await.unwrap().approved);
     assert_eq!(cluster(&["audit"], &file.data).status.code(), Some(1));
     assert!(done(&["recover", "financial"], &file.data).contains("Voided the charges of 1 aborted"));
     assert_eq!(audited_purchases(&file.data), 0);

@@ -4,15 +4,23 @@ use std::time::UNIX_EPOCH;
 
 use agora_clients::model::{Card, Condition, NewAccount, NewItem};
 use agora_clients::{Cents, Client, ClientOptions, Role};
+use agora_frontends::payment::PaymentTimeouts;
 use agora_process::{ClusterFile, Endpoint};
 
-use crate::common::{processes, until};
+use crate::common::{TIMEOUT, processes, until};
 
 pub const PASSWORD: &str = "correct horse";
 
+/// A call is retried until the cluster answers it, or hangs.
+pub fn patient() -> ClientOptions {
+    ClientOptions { deadline: TIMEOUT, ..ClientOptions::default() }
+}
+
+pub const PATIENT_PAYMENTS: PaymentTimeouts = PaymentTimeouts { connect: TIMEOUT, request: TIMEOUT };
+
 fn client<R: Role>(frontends: &[Endpoint]) -> Client<R> {
     let urls = frontends.iter().map(|frontend| format!("http://{}", frontend.address));
-    Client::new(urls.collect(), ClientOptions::default()).unwrap()
+    Client::new(urls.collect(), patient()).unwrap()
 }
 
 pub async fn log_in<R: Role>(frontends: &[Endpoint], name: &str) -> Client<R> {

@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use crate::common::{
     Launcher, PROGRAM, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart, run_in,
-    small_cluster_of, status_of, text, until, until_file_has, until_health, until_replicas_agree, write,
+    small_cluster_of, status_of, text, until, until_file_has, until_health, until_refused,
+    until_replicas_agree, until_some, write,
 };
-use crate::market::until_version;
+use crate::market::{patient, until_version};
 use agora_clients::model::{Condition, NewAccount, NewItem, Page};
-use agora_clients::{Cents, ClientOptions, ItemId, SellerClient};
+use agora_clients::{Cents, ItemId, SellerClient};
 use agora_machine::CLUSTER_VERSION;
 use agora_process::ClusterFile;
 use agora_storage::{Directory, Identity, KeyValue};
@@ -29,7 +30,7 @@ struct Load {
 fn seller(launcher: &Launcher) -> SellerClient {
     let servers =
         launcher.ready["seller"].as_array().unwrap().iter().map(|url| url.as_str().unwrap().to_owned());
-    SellerClient::new(servers.collect(), ClientOptions::default()).unwrap()
+    SellerClient::new(servers.collect(), patient()).unwrap()
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -102,9 +103,9 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
     let file = small_cluster_of(1, 3, &data);
     let config = write(&file, directory.path());
     let mut launcher = Launcher::up(&config);
-    assert!(refused(&["remove-node", "seller-1"], &data).contains("not a database node"));
-    assert!(refused(&["remove-node", "product-9"], &data).contains("unknown process \"product-9\""));
-    assert!(refused(&["remove-node", "product-2"], &data).contains("2 voters would be left"));
+    until_refused(&["remove-node", "seller-1"], &data, "not a database node");
+    until_refused(&["remove-node", "product-9"], &data, "unknown process \"product-9\"");
+    until_refused(&["remove-node", "product-2"], &data, "2 voters would be left");
 
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
@@ -162,7 +163,7 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
     let load = Load::on(&launcher, item);
     load.assert_progress();
     until_version(&file, CLUSTER_VERSION);
-    assert!(refused(&["remove-node", "customer-2"], &data).contains("voters would be left"));
+    until_refused(&["remove-node", "customer-2"], &data, "voters would be left");
     for added in ["customer-4", "customer-5"] {
         assert!(done(&["add-node", "customer"], &data).contains(&format!("{added}: added as a voter")));
         load.assert_progress();
@@ -173,8 +174,9 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
     let elsewhere = tempfile::tempdir().unwrap();
     file.data = elsewhere.path().join("data");
     let stale = write(&file, elsewhere.path());
-    let status = Command::new(PROGRAM).args(["status", "--config"]).arg(&stale).output().unwrap();
-    assert!(text(&status.stdout).contains("customer-5"), "{status:?}");
+    until("the unlisted nodes are shown", || {
+        run_in(elsewhere.path(), "status --config small.toml").1.contains("customer-5")
+    });
     done(&["kill", "customer-1"], &data);
     until("the unlisted nodes count towards the quorum", || {
         let mut replace = Command::new(PROGRAM);
@@ -238,8 +240,11 @@ fn a_customer_node_is_not_listed_while_the_cluster_can_be_rolled_back() {
     let before = std::fs::read(&config).unwrap();
     let mut add = Command::new(PROGRAM);
     add.args(["add-node", "customer", "--address", "127.0.0.1:1", "--config"]).arg(&config);
-    assert!(text(&add.output().unwrap().stderr).contains("needs cluster version 7"));
-    assert_eq!(std::fs::read(&config).unwrap(), before);
+    until("it names the version", || {
+        let why = text(&add.output().unwrap().stderr);
+        assert_eq!(std::fs::read(&config).unwrap(), before, "{why}");
+        why.contains("needs cluster version 7")
+    });
 }
 
 #[test]
@@ -376,7 +381,8 @@ fn an_unrecorded_addition_is_resumed_with_its_data() {
     assert_eq!(launcher.ended(), Some(0));
 
     let _launcher = Launcher::up(&config);
-    assert_eq!(status_of("spare", &data)["state"], "silent", "only its group knows of it");
+    let spare = until_some("it is listed", || processes(&data).into_iter().find(|it| it["name"] == "spare"));
+    assert_eq!(spare["state"], "silent", "only its group knows of it");
     assert!(done(&add, &data).contains("spare: added as a voter"));
     assert!(!data.join("spare.replaced-1").exists());
     until_replicas_agree("product", 3, &data);

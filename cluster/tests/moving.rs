@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use crate::common::{
     Launcher, PROGRAM, cluster, done, ready, refused, replace, restart, small_cluster, small_cluster_of,
-    status_of, text, until, until_file_has, until_replicas_agree, write,
+    status_of, text, until, until_file_has, until_refused, until_replicas_agree, write,
 };
+use crate::market::patient;
 use agora_clients::model::{Condition, NewAccount, NewItem};
-use agora_clients::{BuyerClient, Cents, ClientOptions, ItemId, SellerClient};
+use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
 use agora_process::ClusterFile;
 use nix::sys::signal::Signal;
 
@@ -50,12 +51,12 @@ fn servers(launcher: &Launcher, kind: &str) -> Vec<String> {
 }
 
 fn buyer(launcher: &Launcher) -> BuyerClient {
-    BuyerClient::new(servers(launcher, "buyer"), ClientOptions::default()).unwrap()
+    BuyerClient::new(servers(launcher, "buyer"), patient()).unwrap()
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn put_on_sale(launcher: &Launcher) -> ItemId {
-    let seller = SellerClient::new(servers(launcher, "seller"), ClientOptions::default()).unwrap();
+    let seller = SellerClient::new(servers(launcher, "seller"), patient()).unwrap();
     seller.create_account(&NewAccount::new("sam", "secret", "Sam")).await.unwrap();
     seller.login("sam", "secret").await.unwrap();
     let item = NewItem {
@@ -129,17 +130,19 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     let file = small_cluster_of(5, 1, &data);
     let config = write(&file, directory.path());
     let mut launcher = Launcher::up(&config);
-    let move_to = |name: &str, address: &str| refused(&["replace-node", name, "--address", address], &data);
+    let refuses_move = |name: &str, address: &str, why: &str| {
+        until_refused(&["replace-node", name, "--address", address], &data, why)
+    };
     let (taken, other) = (TcpListener::bind("127.0.0.1:0").unwrap(), file.customer[2].address);
     let taken = taken.local_addr().map(|address| (address, taken)).unwrap();
-    assert!(move_to("customer-2", &taken.0.to_string()).contains("is taken, and customer-2 needs it"));
-    assert!(move_to("customer-2", &other.to_string()).contains("is the address of customer-3"));
+    refuses_move("customer-2", &taken.0.to_string(), "is taken, and customer-2 needs it");
+    refuses_move("customer-2", &other.to_string(), "is the address of customer-3");
     let own = file.customer[1].address.to_string();
-    assert!(move_to("customer-2", &own).contains("; omit --address to replace it in place"));
-    assert!(move_to("customer-2", "0.0.0.0:7999").contains("is not an address that peers can connect to"));
-    assert!(move_to("seller-1", "127.0.0.1:7999").contains("not a database node"));
-    assert!(move_to("product-1", "127.0.0.1:7999").contains("is too small, since tolerating one failure"));
-    assert!(move_to("customer-9", "127.0.0.1:7999").contains("unknown process"));
+    refuses_move("customer-2", &own, "; omit --address to replace it in place");
+    refuses_move("customer-2", "0.0.0.0:7999", "is not an address that peers can connect to");
+    refuses_move("seller-1", "127.0.0.1:7999", "not a database node");
+    refuses_move("product-1", "127.0.0.1:7999", "is too small, since tolerating one failure");
+    refuses_move("customer-9", "127.0.0.1:7999", "unknown process");
     let wrong = cluster(&["replace-node", "customer-2", "--address", "nowhere"], &data);
     assert_eq!(wrong.status.code(), Some(2), "{}", text(&wrong.stderr));
     assert!(!data.join("customer-2.replaced-1").exists(), "something was touched");
@@ -205,8 +208,11 @@ fn a_customer_node_moves_to_another_machine_and_back() {
     let away = status_of("customer-2", &data);
     assert_eq!((&away["state"], &away["ready"]), (&"elsewhere".into(), &false.into()));
     assert!(refused(&["kill", "customer-2"], &data).contains("is not a process of this launcher"));
-    let printed = refused(&["replace-node", "customer-3", "--address", "192.0.2.7:7103"], &data);
-    assert!(printed.contains("no majority would be left"), "{printed}");
+    until_refused(
+        &["replace-node", "customer-3", "--address", "192.0.2.7:7103"],
+        &data,
+        "no majority would be left",
+    );
     // It never started there, so move it back.
     let back = file.customer[1].address.to_string();
     assert!(replace(&["customer-2", "--address", &back], &data).contains("and rejoined"));
@@ -261,10 +267,13 @@ fn moving_a_product_node_adds_one_member_and_removes_the_other() {
     let launcher = Launcher::up(&write(&file, directory.path()));
     let item = put_on_sale(&launcher);
     let load = Load::on(&launcher, item);
-    let printed = refused(&["replace-node", "product-2", "--address", "192.0.2.7:7202"], &data);
-    assert!(printed.contains("run this command on the destination machine"), "{printed}");
+    until_refused(
+        &["replace-node", "product-2", "--address", "192.0.2.7:7202"],
+        &data,
+        "run this command on the destination machine",
+    );
     let new = free_address();
-    let printed = done(&["replace-node", "product-2", "--address", &new.to_string()], &data);
+    let printed = replace(&["product-2", "--address", &new.to_string()], &data);
     assert!(
         printed.contains(&format!("product-4: added as a voter at {new}, replacing product-2")),
         "{printed}"

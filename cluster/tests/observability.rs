@@ -72,9 +72,11 @@ fn metrics_and_health_checks_follow_the_cluster() {
             .sum()
     };
     assert_eq!(total("agora_last_backup_timestamp_seconds"), 0.0);
+    let before_s = now_ms() as f64 / 1e3;
     assert_eq!(run_in(home.path(), "backup shop.bak").0, 0);
+    let during_s = before_s - 60.0..now_ms() as f64 / 1e3 + 60.0;
     until("both frontends date the backup", || {
-        (total("agora_last_backup_timestamp_seconds") / 2.0 - now_ms() as f64 / 1e3).abs() < 120.0
+        during_s.contains(&(total("agora_last_backup_timestamp_seconds") / 2.0))
     });
     let mut dead = done(&["kill", "product-leader"], &file.data);
     until("a leader change", || {
@@ -142,7 +144,7 @@ async fn one_trace_follows_a_purchase_to_both_databases_and_the_bank() {
     let purchase =
         http().post(format!("{url}/v1/purchases")).bearer_auth(&token).header("idempotency-key", "k");
     let purchase = purchase.header("traceparent", format!("00-{trace}-{}-01", "cd".repeat(8)));
-    assert_eq!(purchase.json(&serde_json::json!({"card": card()})).send().await.unwrap().status(), 201);
+    assert_eq!(answered(purchase.json(&serde_json::json!({"card": card()}))).await.status(), 201);
 
     for service in ["agora-customer", "agora-product", "agora-financial"] {
         until(service, || {
@@ -157,11 +159,13 @@ async fn one_trace_follows_a_purchase_to_both_databases_and_the_bank() {
             request.is_some_and(|span| span.name == "POST /v1/purchases" && span.parent_span_id == [0xcd; 8])
         });
     }
-    let log = done(&["logs", "buyer-1"], &file.data);
-    assert!(log.lines().any(|line| line.contains(&trace) && line.contains("status=201")), "{log}");
+    let log = until_some("the purchase is in the access log", || {
+        let log = done(&["logs", "buyer-1"], &file.data);
+        log.lines().any(|line| line.contains(&trace) && line.contains("status=201")).then_some(log)
+    });
     assert!(!log.contains(&token) && !log.contains(&card().number));
     let malformed = http().get(format!("{url}/v1/cart")).bearer_auth(&token).header("traceparent", "00-x");
-    assert_eq!(malformed.send().await.unwrap().status(), 200);
+    assert_eq!(answered(malformed).await.status(), 200);
     let metrics = http().get(format!("{url}/metrics")).send().await.unwrap().text().await.unwrap();
     assert!(metrics.contains("agora_purchases_total{state=\"completed\"} 1\n"), "{metrics}");
 }

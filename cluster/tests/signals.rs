@@ -4,16 +4,19 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::common::{PROGRAM, small_cluster, write};
+use crate::common::{PROGRAM, small_cluster, until, write};
+use crate::market::patient;
 use crate::tool::{Tool, force_shutdown};
 use agora_clients::model::{Condition, NewAccount, NewItem};
-use agora_clients::{BuyerClient, Cents, ClientOptions, SellerClient};
+use agora_clients::{BuyerClient, Cents, SellerClient};
 use agora_process::ClusterFile;
 use nix::sys::signal::Signal;
 
 const INTERRUPTED: Option<i32> = Some(130);
+/// How long a stopping frontend waits for requests in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// On a busy machine, 19 processes may exceed the default timeout.
 const DEMO: [&str; 3] = ["demo", "--ready-within", "2m"];
 
@@ -72,10 +75,10 @@ fn simultaneous_signals_shut_a_cluster_down_gracefully() {
 
 #[test]
 fn shutdown_drains_requests_in_flight() {
-    // Retries, because a machine stall may outlast the frontends' drain timeout.
-    assert!((0..4).any(|_| drains_a_request()));
+    until("a request is finished within the drain timeout", drains_a_request);
 }
 
+/// False if the request outlasted the drain timeout, which proves nothing.
 fn drains_a_request() -> bool {
     let directory = tempfile::tempdir().unwrap();
     let mut tool = up(directory.path());
@@ -91,6 +94,7 @@ fn drains_a_request() -> bool {
     drop(answered);
     assert_eq!(runtime.block_on(all_were_answered.recv()), None);
     let (at, body) = (file.buyer[0].address, r#"{"item_id":"1-1","quantity":1}"#);
+    let began = Instant::now();
     let mut slow = start_request(at, &slow, body.len());
     tool.signal(Signal::SIGTERM);
     while TcpStream::connect(at).is_ok() {
@@ -98,13 +102,15 @@ fn drains_a_request() -> bool {
     }
     let mut answer = String::new();
     let read = slow.write_all(body.as_bytes()).and_then(|()| slow.read_to_string(&mut answer));
+    let is_drained = read.is_ok() && answer.starts_with("HTTP/1.1 200 ");
+    assert!(is_drained || began.elapsed() >= DRAIN_TIMEOUT, "it was cut short: {read:?}, {answer}");
     assert_eq!(tool.wait_for_clean_exit(), Some(0), "{}", tool.output());
     assert!(!tool.output().contains("had to be killed"), "{}", tool.output());
     for shopper in shoppers {
         let (answers, failures) = runtime.block_on(shopper).unwrap();
         assert!(answers > 0 && failures.is_empty(), "{answers} answers, {failures:?}");
     }
-    read.is_ok() && answer.starts_with("HTTP/1.1 200 ")
+    is_drained
 }
 
 /// Starts a request, and returns once the frontend is waiting for its body.
@@ -125,8 +131,7 @@ fn start_request(at: SocketAddr, token: &str, length: usize) -> TcpStream {
 /// Lists item 1-1, and returns the tokens of four buyers.
 async fn open_shop(file: &ClusterFile) -> Vec<String> {
     let account = |name: &str| NewAccount::new(name, "secret", name);
-    let seller =
-        SellerClient::new(vec![file.seller[0].address.to_string()], ClientOptions::default()).unwrap();
+    let seller = SellerClient::new(vec![file.seller[0].address.to_string()], patient()).unwrap();
     seller.create_account(&account("mina")).await.unwrap();
     seller.login("mina", "secret").await.unwrap();
     let item = NewItem {
@@ -140,8 +145,7 @@ async fn open_shop(file: &ClusterFile) -> Vec<String> {
     assert_eq!(seller.register_item(&item).await.unwrap().item_id.to_string(), "1-1");
     let mut tokens = Vec::new();
     for name in ["ada", "bob", "cleo", "dora"] {
-        let buyer =
-            BuyerClient::new(vec![file.buyer[0].address.to_string()], ClientOptions::default()).unwrap();
+        let buyer = BuyerClient::new(vec![file.buyer[0].address.to_string()], patient()).unwrap();
         buyer.create_account(&account(name)).await.unwrap();
         tokens.push(buyer.login(name, "secret").await.unwrap().token);
     }
@@ -183,7 +187,7 @@ fn a_second_signal_kills_the_cluster() {
 #[test]
 fn a_second_signal_makes_a_benchmark_clean_up() {
     let (code, printed) = force_shutdown(|| {
-        let mut tool = tool(&["bench", "soak", "--time", "60s", "--clients", "1", "--every", "200ms"]);
+        let mut tool = tool(&["bench", "soak", "--time", "10m", "--clients", "1", "--every", "200ms"]);
         tool.wait_for_output(" writes ");
         assert_eq!(tool.files().len(), 1, "expected one temporary directory");
         tool

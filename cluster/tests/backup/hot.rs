@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::common::{
-    PROGRAM, TIMEOUT, cluster, refused, replace, restart, text, until, until_replicas_agree,
+    PROGRAM, TIMEOUT, cluster, refused, replace, restart, text, until, until_refused, until_replicas_agree,
 };
 use crate::market::{card, lamp, sign_up};
 use crate::tool::Tool;
@@ -125,12 +125,11 @@ async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no
     assert!(refused(&["audit"], &restored).contains("no cluster runs"));
 
     let foreign = write(&ClusterFile { cluster: "other".into(), ..file.clone() }, root.path());
-    let why = refused(&["backup", arg(&other), "--timeout", "0s", "--config", arg(&foreign)], &nowhere);
-    assert!(why.contains("served by customer-1 of cluster \"agora\""), "{why}");
+    let backup = ["backup", arg(&other), "--timeout", "0s", "--config", arg(&foreign)];
+    until_refused(&backup, &nowhere, "served by customer-1 of cluster \"agora\"");
     for (name, store) in [("financial", "financial service"), ("product-1", "product database")] {
         done(&["kill", name], &file.data);
-        let why = refused(&["backup", arg(&other), "--timeout", "0s"], &file.data);
-        assert!(why.contains(&format!("the {store} is unavailable")), "{why}");
+        until_refused(&backup[..4], &file.data, &format!("the {store} is unavailable"));
     }
     let mut command = Command::new(PROGRAM);
     command.args(["backup", arg(&other), "--timeout", "5m", "--data", arg(&file.data)]);
@@ -177,7 +176,7 @@ async fn a_stuck_coordinator_can_only_delay_writes_and_pin_a_few_snapshots() {
         let (start, requests) = futures::channel::mpsc::channel(1);
         pinned.push((start, admin.snapshot(requests).await.unwrap()));
     }
-    assert!(refused(&["audit", "--timeout", "0s"], &file.data).contains("4 snapshots are in progress"));
+    until_refused(&["audit", "--timeout", "0s"], &file.data, "4 snapshots are in progress");
     drop(pinned);
     assert_eq!(balanced(&file.data)["items"], 1);
 }

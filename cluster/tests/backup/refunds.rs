@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::common::{TIMEOUT, cluster, restart, text, until};
+use crate::common::{TIMEOUT, restart, restart_unready, until, until_refused};
 use crate::market::{card, lamp, log_in, sign_up, until_version};
 
 const STOCK: u64 = 1_000_000;
@@ -93,8 +93,8 @@ async fn every_cut_balances_while_lines_are_refunded_and_a_lost_ledger_gets_its_
 
     done(&["kill", "financial"], data);
     fs::remove_dir_all(target.data_of("financial")).unwrap();
-    done(&["restart", "financial"], data);
-    assert!(text(&cluster(&["audit"], data).stderr).contains("recover financial"));
+    restart_unready("financial", data);
+    until_refused(&["audit"], data, "recover financial");
     let config = (&target).into();
     let emptied = Takeover::find(&config, agora_process::Role::Financial, TIMEOUT).await.unwrap().group;
     let mut cut = snapshot_with_ledger(&config, Some(emptied), TIMEOUT).await.unwrap();

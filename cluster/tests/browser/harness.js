@@ -13,8 +13,8 @@ import { chromium } from "playwright-core";
 
 export const AGORA =
   process.env.AGORA ?? fileURLToPath(new URL("../../../target/debug/agora", import.meta.url));
-/** Generous, because only a failing test waits this long. */
-const TIMEOUT_MS = 45_000;
+/** The deadline of every wait. It only catches a hang. */
+export const TIMEOUT_MS = 120_000;
 
 /** Runs `agora` until `stop()`. Resolves with the first line of its output that matches `ready`. */
 export async function startAgora(args, ready) {

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { request } from "playwright-core";
-import { AGORA, eventually, freePorts, startAgora } from "./harness.js";
+import { AGORA, eventually, freePorts, startAgora, TIMEOUT_MS } from "./harness.js";
 
 export const PASSWORD = "correct horse";
 const NAMES = ["customer-1", "product-1", "buyer-1", "buyer-2", "seller-1", "financial"];
@@ -25,13 +25,15 @@ export async function startShop({ tls = false, approvalRate = 1, isPublic = fals
         : `[[${name.split("-")[0]}]]`;
     return `${table}\nname = "${name}"\naddress = "127.0.0.1:${ports[at]}"`;
   });
+  // The longest that a frontend may wait for the databases.
+  tables.push("[admission]\nanswer_within_ms = 10000");
   if (tls)
     tables.push((await agora("init", "--tls", join(directory, "tls"))).stdout.match(/\[tls]\n(.+\n)+/)[0]);
   if (isPublic) tables.push((await agora("init", "--shop")).stdout.match(/\[shop]\n(.+\n)+/)[0]);
   await writeFile(config, ['cluster = "shop"', `data = "${data}"`, ...tables].join("\n"));
   const launcher = await startAgora(["up", "--json", "--config", config], /"ready"/);
   const urls = JSON.parse(launcher.line);
-  const http = await request.newContext({ ignoreHTTPSErrors: true });
+  const http = await request.newContext({ ignoreHTTPSErrors: true, timeout: TIMEOUT_MS });
 
   /** A new account. It calls the last frontend, which no test kills. */
   async function user(role) {

@@ -93,11 +93,12 @@ test("a buyer signs up, finds an item named like a script tag, buys and rates it
 
 test("killing the page's frontend during checkout leaves exactly one purchase", async (t) => {
   const checkout = await atCheckout(t, shop, shop.urls.buyer[0].replace("127.0.0.1", "localhost"));
-  t.after(() => shop.agora("restart", "buyer-1"));
+  // The command fails if the frontend is not ready within seconds.
+  t.after(() => eventually(() => shop.agora("restart", "buyer-1").catch(() => false)));
   await duringPayment(checkout, () => shop.agora("kill", "buyer-1"));
   await assertBoughtOnce(checkout);
   assert.equal(checkout.distinct("origin"), 2);
-  await shop.agora("audit");
+  await shop.agora("audit", "--timeout", "2m");
 });
 
 test("a reload during checkout resumes the payment with its key, and stores no card or address", async (t) => {

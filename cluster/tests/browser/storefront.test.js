@@ -144,7 +144,7 @@ test("a Shopify export is imported, browsed without a login, bought, shipped, ca
     "TP-S 4",
   ]);
   assert(items.some(({ title }) => large.test(title)));
-  await shop.agora("audit");
+  await shop.agora("audit", "--timeout", "2m");
 });
 
 test("two browsers share a cart: nothing added is lost, and nothing removed or bought comes back", async (t) => {

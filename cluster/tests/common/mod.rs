@@ -11,10 +11,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+pub use crate::tool::TIMEOUT;
+
 /// The program under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster");
-/// Generous: the machine may be busy.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// By default a launcher settles for a majority after 30 s.
 const READY_WITHIN: [&str; 2] = ["--ready-within", "2m"];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -114,9 +114,21 @@ impl Drop for Launcher {
     }
 }
 
+/// The program with these arguments. Unless they say otherwise, a snapshot is retried for as long as any wait here.
+fn command(args: &[&str]) -> Command {
+    let mut command = Command::new(PROGRAM);
+    command.args(args).stdin(Stdio::null());
+    if matches!(args, ["backup" | "audit" | "export", ..])
+        && !args.iter().any(|arg| arg.starts_with("--timeout"))
+    {
+        command.arg(format!("--timeout={}s", TIMEOUT.as_secs()));
+    }
+    command
+}
+
 /// Runs a command to completion.
 pub fn cluster(args: &[&str], data: &Path) -> Output {
-    Command::new(PROGRAM).args(args).arg("--data").arg(data).stdin(Stdio::null()).output().unwrap()
+    command(args).arg("--data").arg(data).output().unwrap()
 }
 
 pub fn text(bytes: &[u8]) -> String {
@@ -137,11 +149,39 @@ pub fn refused(args: &[&str], data: &Path) -> String {
     text(&output.stderr)
 }
 
+/// Waits until a command is refused with these words. A node that answers late may give it another reason first.
+pub fn until_refused(args: &[&str], data: &Path, words: &str) {
+    until(&format!("{args:?} says {words:?}"), || {
+        let why = refused(args, data);
+        println!("{why}");
+        why.contains(words)
+    });
+}
+
 pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    until_some(what, || condition().then_some(()));
+}
+
+pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
+    loop {
+        if let Some(found) = find() {
+            return found;
+        }
         assert!(Instant::now() < deadline, "timed out waiting until: {what}");
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Sends a request that is safe to repeat, until the databases answer it within the frontend's time limit.
+pub async fn answered(request: reqwest::RequestBuilder) -> reqwest::Response {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let response = request.try_clone().unwrap().send().await.unwrap();
+        if !matches!(response.status().as_u16(), 503 | 504) || Instant::now() >= deadline {
+            return response;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -172,10 +212,15 @@ pub fn ready(name: &str, data: &Path) -> Value {
 
 /// Restarts a process and waits until it is ready, for longer than the command does.
 pub fn restart(name: &str, data: &Path) {
+    restart_unready(name, data);
+    ready(name, data);
+}
+
+/// Restarts a process that need not become ready.
+pub fn restart_unready(name: &str, data: &Path) {
     let output = cluster(&["restart", name], data);
     let why = text(&output.stderr);
     assert!(output.status.success() || why.contains("not ready after"), "{name}: {why}");
-    ready(name, data);
 }
 
 /// Runs `replace-node` and returns its output. Retries while it is refused for lack of a quorum.
@@ -248,8 +293,8 @@ pub fn gone_within(pids: &[u32], timeout: Duration) -> bool {
 
 /// The program with these words as its arguments, in this directory.
 pub fn command_in(directory: &Path, words: &str) -> Command {
-    let mut command = Command::new(PROGRAM);
-    command.args(words.split(' ')).current_dir(directory).stdin(Stdio::null());
+    let mut command = command(&Vec::from_iter(words.split(' ')));
+    command.current_dir(directory);
     command
 }
 

@@ -7,10 +7,6 @@ use tokio::time::timeout;
 use super::*;
 
 impl Site {
-    fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap()
-    }
-
     fn credentials(&self, holder: &str) -> Credentials {
         Credentials::load(Tls::in_directory(&self.path("tls")).files(holder)).unwrap()
     }
@@ -151,7 +147,7 @@ async fn a_revoked_server_gets_no_more_calls_until_it_has_a_new_certificate() {
     let _launcher = Launcher::up(&site.path("small.toml"));
     let (url, dialer) =
         (site.file.url(site.file.financial.address), site.dialer("tls/admin", CertRole::Financial));
-    let bank = PaymentClient::with_dialer(url, PaymentTimeouts::default(), &dialer).unwrap();
+    let bank = PaymentClient::with_dialer(url, PATIENT_PAYMENTS, &dialer).unwrap();
     bank.void("pooled").await.unwrap();
     let channel = site.connect("tls/admin", &site.file.product[0]).await.unwrap();
     let broken = open_stream(channel.clone()).await;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agora_clients::model::NewAccount;
-use agora_clients::{BuyerClient, Cents, Client, ClientOptions, SellerClient};
-use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentTimeouts};
+use agora_clients::{BuyerClient, Cents, Client, SellerClient};
+use agora_frontends::payment::{Card, Payment, PaymentClient};
 use agora_net::{Address, CertRole, Credentials, Dialer, PemFiles};
 use agora_process::{ClusterFile, Endpoint, FreePorts, Tls};
 use agora_proto::database::database_client::DatabaseClient;
@@ -24,7 +24,7 @@ use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 
 use crate::common::*;
-use crate::market::{PASSWORD, card, lamp, until_version};
+use crate::market::{PASSWORD, PATIENT_PAYMENTS, card, lamp, patient, until_version};
 
 /// A cluster file, `small.toml`, at `localhost` with the certificates of `init`.
 struct Site {
@@ -47,6 +47,10 @@ impl Site {
 
     fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
     }
 
     #[track_caller]
@@ -132,8 +136,7 @@ impl Site {
         frontend: &Endpoint,
         ca: Option<&Path>,
     ) -> anyhow::Result<Client<R>> {
-        let client =
-            Client::with_ca_cert(vec![self.file.url(frontend.address)], ClientOptions::default(), ca)?;
+        let client = Client::with_ca_cert(vec![self.file.url(frontend.address)], patient(), ca)?;
         client.create_account(&NewAccount::new("user", PASSWORD, "user")).await?;
         client.login("user", PASSWORD).await?;
         Ok(client)
@@ -171,12 +174,9 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
         ("tls/product-1", "has the role product"),
     ] {
         assert_refused(site.create_account(holder).await, cause);
-        let client = PaymentClient::with_dialer(
-            &bank,
-            PaymentTimeouts::default(),
-            &site.dialer(holder, CertRole::Financial),
-        )
-        .unwrap();
+        let client =
+            PaymentClient::with_dialer(&bank, PATIENT_PAYMENTS, &site.dialer(holder, CertRole::Financial))
+                .unwrap();
         // If the server's alert arrives before the request is written, hyper drops the cause.
         let (mut refusal, deadline) = (client.authorize(&payment).await, std::time::Instant::now() + TIMEOUT);
         while format!("{refusal:?}").contains("connection was not ready")
@@ -228,8 +228,11 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
         assert!(status.message().ends_with(&format!("but {required} is required")), "{status}");
     }
     fs::write(site.path("frontend.toml"), site.file.to_toml().unwrap().replace("{name}", "buyer-1")).unwrap();
-    let (code, why) = run_in(site.home.path(), "backup stolen.bak --timeout 0s --config frontend.toml");
-    assert!(code == 1 && why.contains("has the role frontend") && !site.path("stolen.bak").exists(), "{why}");
+    until("the backup is refused for its role", || {
+        let (code, why) = run_in(site.home.path(), "backup stolen.bak --timeout 0s --config frontend.toml");
+        assert!(code == 1 && !site.path("stolen.bak").exists(), "{why}");
+        why.contains("has the role frontend")
+    });
 
     fs::write(site.path("expired.toml"), site.file.to_toml().unwrap().replace("{name}", "expired")).unwrap();
     site.until_health("--config expired.toml", 2, "TLS fails, so check your certificate");
@@ -277,7 +280,7 @@ async fn server_certificates_are_verified_and_reloaded() {
         site.sign_up::<agora_clients::Buyer>(&by_ip.buyer[0], Some(&ca)).await,
         "not valid for name",
     );
-    assert!(site.run("status --config by-ip.toml").contains("fails,"));
+    until("status shows it", || site.run("status --config by-ip.toml").contains("fails,"));
     let impostor = Endpoint { name: "customer-1".into(), address: site.file.product[0].address };
     assert_refused(site.connect("tls/admin", &impostor).await, "server's certificate has the role product");
 
@@ -414,8 +417,18 @@ fn health_warns_before_certificates_expire_and_fails_afterwards() {
     }
     until_file_has(&site.path("data/logs/buyer-1.log"), "the certificate expires at");
 
-    // Long enough for every process to load it first.
-    expire_in(time::Duration::seconds(10));
+    // No process loads an expired certificate, so this one gets a longer life until all have loaded it.
+    let reloads = || {
+        let logs = site.file.processes().map(|(_, name, _)| site.read(&format!("data/logs/{name}.log")));
+        logs.map(|log| log.matches("reloaded the TLS files").count()).collect::<Vec<_>>()
+    };
+    assert!([5, 10, 20, 40, 80].into_iter().any(|seconds| {
+        let (before, began, life) = (reloads(), std::time::Instant::now(), time::Duration::seconds(seconds));
+        expire_in(life);
+        let is_loaded = || before.iter().zip(reloads()).all(|(before, now)| now > *before);
+        until("it is loaded or has expired", || is_loaded() || began.elapsed() > life);
+        is_loaded()
+    }));
     for source in sources {
         site.until_health(source, 2, ", the certificate expired at 2");
     }
