@@ -3,16 +3,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use reqwest::Method;
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-
-/// Bounds account creation and login on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::wait::eventually;
 
 /// One frontend, as one user sees it.
 #[derive(Clone)]
@@ -217,17 +214,15 @@ impl User {
     }
 
     async fn new(cluster: &Arc<Cluster>, base: &str, role: &str) -> Self {
-        let (api, began) = (Api::new(base), Instant::now());
-        let (username, created) = loop {
+        let api = Api::new(base);
+        let (username, created) = eventually("the account is created", async || {
             // Use a new name each time, because an attempt that timed out may have taken the last one.
             let username = unique(role);
             let account = json!({"username": username, "password": "secret", "display_name": "Somebody"});
             let answer = api.post(&format!("/{role}s"), account).await;
-            if !answer.is_retryable() || began.elapsed() > TIMEOUT {
-                break (username, answer.ok(201));
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+            (!answer.is_retryable()).then(|| (username, answer.ok(201)))
+        })
+        .await;
         let id = created[format!("{role}_id")].as_u64().unwrap();
         let user = User { api, id, username, cluster: Arc::clone(cluster) };
         user.log_in().await
@@ -236,14 +231,11 @@ impl User {
     /// Opens another session for this user.
     pub async fn log_in(&self) -> Self {
         let login = json!({"username": self.username, "password": "secret"});
-        let began = Instant::now();
-        let session = loop {
+        let session = eventually("the user is logged in", async || {
             let answer = self.api.without_token().post("/sessions", login.clone()).await;
-            if !answer.is_retryable() || began.elapsed() > TIMEOUT {
-                break answer.ok(201);
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+            (!answer.is_retryable()).then(|| answer.ok(201))
+        })
+        .await;
         let api = self.api.with_token(session["token"].as_str().unwrap());
         User { api, id: self.id, username: self.username.clone(), cluster: Arc::clone(&self.cluster) }
     }

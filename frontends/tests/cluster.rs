@@ -17,10 +17,10 @@ use agora_process::{
 };
 use tempfile::TempDir;
 
+use crate::wait::HANG;
+
 /// The variable with a node's arguments, one per line.
 const NODE_ARGUMENTS: &str = "AGORA_TEST_NODE_ARGUMENTS";
-/// How long a cluster may take to be ready, on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// More than the processes of any test cluster.
 const PORTS: u16 = 32;
@@ -43,7 +43,7 @@ impl Shape {
     pub const SMALL: Shape =
         Shape { nodes: 1, frontends: 2, approval_rate: 1.0, admission: Shape::patient, crash_points: None };
 
-    /// A long database timeout, because nodes may stall on a busy machine.
+    /// The databases get as long as a request may take.
     pub fn patient() -> Admission {
         Admission { answer_within_ms: 10_000, ..Admission::default() }
     }
@@ -144,7 +144,7 @@ impl Cluster {
                 if lacks_a_port() {
                     return false;
                 }
-                if began.elapsed() > TIMEOUT {
+                if began.elapsed() > HANG {
                     return true;
                 }
                 std::thread::sleep(Duration::from_millis(20));
@@ -267,7 +267,7 @@ impl Cluster {
         };
         let began = Instant::now();
         while !is_ready().await {
-            assert!(began.elapsed() < TIMEOUT, "{name} is not ready\n{}", self.logged(name));
+            assert!(began.elapsed() < HANG, "{name} is not ready\n{}", self.logged(name));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -280,7 +280,7 @@ impl Cluster {
     fn wait_for_body(&self, url: &str, is_wanted: &dyn Fn(&str) -> bool) {
         let began = Instant::now();
         let mut answer = String::new();
-        while began.elapsed() < TIMEOUT {
+        while began.elapsed() < HANG {
             match get(url) {
                 Ok((200, body)) if is_wanted(&body) => return,
                 Ok((status, body)) => answer = format!("{status} {body}"),

@@ -15,13 +15,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{Cluster, Shape};
+use crate::wait::PAYMENT_TIMEOUTS;
 
 const ALL: Decisions = Decisions { approval_rate: 1.0, seed: 1 };
 const NONE: Decisions = Decisions { approval_rate: 0.0, seed: 1 };
-
-/// Only guards against hangs, since a busy disk can be slow.
-const LONG_TIMEOUTS: PaymentTimeouts =
-    PaymentTimeouts { connect: Duration::from_secs(60), request: Duration::from_secs(60) };
 
 struct Service {
     address: SocketAddr,
@@ -44,7 +41,7 @@ impl Service {
     }
 
     fn client(&self) -> PaymentClient {
-        PaymentClient::new(self.url(), LONG_TIMEOUTS).unwrap()
+        PaymentClient::new(self.url(), PAYMENT_TIMEOUTS).unwrap()
     }
 
     async fn stop(self) {
@@ -279,17 +276,17 @@ async fn the_client_distinguishes_failures_from_unknown_outcomes() {
         authorize(&PaymentClient::new(url, timeouts).unwrap(), "t", 5).await.unwrap_err()
     };
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let soon = PaymentTimeouts { request: Duration::from_millis(200), ..LONG_TIMEOUTS };
+    let soon = PaymentTimeouts { request: Duration::from_millis(200), ..PAYMENT_TIMEOUTS };
     let unanswered = outcome(format!("http://{}", silent.local_addr().unwrap()), soon).await;
     assert!(matches!(unanswered, PaymentError::Unknown(_)), "accepted, never answered: {unanswered}");
     // Bound but not listening, so that no other process can take the port.
     let nobody = TcpSocket::new_v4().unwrap();
     nobody.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let refused = outcome(format!("http://{}", nobody.local_addr().unwrap()), LONG_TIMEOUTS).await;
+    let refused = outcome(format!("http://{}", nobody.local_addr().unwrap()), PAYMENT_TIMEOUTS).await;
     assert!(matches!(refused, PaymentError::NotDone(_)), "connection refused: {refused}");
 
     let url = answering(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n").await;
-    let overloaded = outcome(url, LONG_TIMEOUTS).await;
+    let overloaded = outcome(url, PAYMENT_TIMEOUTS).await;
     assert!(matches!(overloaded, PaymentError::NotDone(_)), "{overloaded}");
     for garbage in [
         &b""[..],
@@ -301,7 +298,7 @@ async fn the_client_distinguishes_failures_from_unknown_outcomes() {
           <AuthorizePaymentResponse xmlns='urn:agora:financial:v1'><approved>perhaps</approved><authorization_id/>\
           </AuthorizePaymentResponse></e:Body></e:Envelope>",
     ] {
-        let unknown = outcome(answering(garbage).await, LONG_TIMEOUTS).await;
+        let unknown = outcome(answering(garbage).await, PAYMENT_TIMEOUTS).await;
         assert!(matches!(unknown, PaymentError::Unknown(_)), "{}: {unknown}", String::from_utf8_lossy(garbage));
     }
 }
@@ -328,7 +325,7 @@ async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it()
     let cluster = Cluster::start(Shape { frontends: 1, ..Shape::SMALL });
     let (url, data) =
         (format!("http://{}", cluster.file.financial.address), cluster.file.data_of("financial"));
-    let client = || PaymentClient::new(url.clone(), LONG_TIMEOUTS).unwrap();
+    let client = || PaymentClient::new(url.clone(), PAYMENT_TIMEOUTS).unwrap();
     let kept = authorize(&client(), "kept", 700).await.unwrap();
     let voided = authorize(&client(), "voided", 50).await.unwrap();
     client().void("voided").await.unwrap();

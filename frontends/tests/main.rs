@@ -8,3 +8,4 @@ mod rest;
 mod saga;
 #[path = "../../db-node/tests/skip.rs"]
 mod skip;
+mod wait;

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use crate::api::{Api, User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape, shared};
+use crate::wait::{eventually, until};
 
 #[tokio::test]
 async fn a_username_is_taken_once_for_each_role() {
@@ -94,15 +95,8 @@ async fn reading_in_a_session_costs_the_customer_database_no_write() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     let buyer = User::buyer(&cluster).await;
     let customers = cluster.customers();
-    let applied = async || {
-        // A stalled node may time out.
-        for _ in 0..30 {
-            if let Ok(status) = customers.status(0, false).await {
-                return status.applied;
-            }
-        }
-        panic!("the node does not tell its status")
-    };
+    let status = async || customers.status(0, false).await.ok();
+    let applied = async || eventually("the node tells its status", &status).await.applied;
     let began = Instant::now();
     let before = applied().await;
     for _ in 0..200 {
@@ -319,24 +313,18 @@ async fn queueing_for_a_hash_does_not_use_up_the_database_timeout() {
         || Admission { password_hashes: 1, answer_within_ms: ANSWER_WITHIN_MS, ..Admission::default() };
     let cluster = Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL });
     let api = Api::new(&cluster.buyers[0]);
-    let create = async |began: Instant| {
+    let is_created_late = async |began: Instant| {
         let account = json!({"username": unique("patient"), "password": "p", "display_name": "P"});
         let answer = api.post("/buyers", account).await;
-        // On a busy machine, some may be shed or time out.
+        // The queue and the database call have their own bounds, which some requests may exceed.
         assert!([201, 503, 504].contains(&answer.status), "{answer:?}");
-        (answer.status == 201).then(|| began.elapsed())
+        answer.status == 201 && began.elapsed() > Duration::from_millis(ANSWER_WITHIN_MS)
     };
-    // A database stall can fail a whole round.
-    let mut longest = None;
-    for _ in 0..10 {
+    until("an account is created after a long wait", async || {
         let began = Instant::now();
-        let created = join_all((0..AT_ONCE).map(|_| create(began))).await;
-        longest = created.into_iter().flatten().max();
-        if longest > Some(Duration::from_millis(ANSWER_WITHIN_MS)) {
-            return;
-        }
-    }
-    panic!("none was created that had waited for long: {longest:?}");
+        join_all((0..AT_ONCE).map(|_| is_created_late(began))).await.contains(&true)
+    })
+    .await;
 }
 
 #[tokio::test]

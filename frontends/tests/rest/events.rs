@@ -1,7 +1,7 @@
 //! The feed of order events: pages, long polls and server-sent events.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agora_process::Admission;
 use futures::future::join_all;
@@ -11,10 +11,10 @@ use tokio::time::timeout;
 use super::server::text;
 use crate::api::{Api, User, category, lamp};
 use crate::cluster::{Cluster, Shape, shared};
+use crate::wait::HANG;
 
-/// Less than the waits that the tests ask for, and than a stream's own check of its session. So only a notice gets an
-/// answer in time.
-const PATIENCE: Duration = Duration::from_secs(25);
+/// The longest wait of a long poll. Unless a notice wakes it, the poll then ends without reading again.
+const WAIT: Duration = Duration::from_secs(30);
 
 struct Shop {
     seller: User,
@@ -35,9 +35,9 @@ impl Shop {
 
 /// Starts a long poll, which has made its first read by the time that this returns.
 async fn poll(api: &Api, cursor: &str) -> impl Future<Output = Value> + use<> {
-    let response = api.call("GET", &format!("/events?cursor={cursor}&wait=30")).open().await;
+    let response = api.call("GET", &format!("/events?cursor={cursor}&wait={}", WAIT.as_secs())).open().await;
     assert_eq!(response.status(), 200);
-    async { timeout(PATIENCE, response.json()).await.expect("it was not woken").unwrap() }
+    async { timeout(HANG, response.json()).await.expect("it does not end").unwrap() }
 }
 
 struct Stream {
@@ -66,7 +66,8 @@ impl Stream {
                 self.unread += str::from_utf8(&self.response.chunk().await.unwrap()?).unwrap();
             }
         };
-        timeout(PATIENCE, next).await.expect("it was not woken")
+        // Without a notice, a stream reads only when it refreshes its session, which is later than this.
+        timeout(HANG, next).await.expect("it was not woken")
     }
 
     async fn event(&mut self) -> Value {
@@ -157,10 +158,11 @@ async fn a_stream_resumes_at_its_last_id_and_ends_with_its_session() {
     let mut resumed = Stream::open(&elsewhere, "?cursor=now&limit=1", &start).await;
     assert_eq!([resumed.event().await, resumed.event().await, resumed.event().await], events[..]);
 
-    let polled = poll(&shop.seller.api, "now").await;
+    let (asked, polled) = (Instant::now(), poll(&shop.seller.api, "now").await);
     shop.seller.api.at(&cluster.sellers[1]).delete("/session").await.ok(204);
     assert_eq!([stream.message().await, stream.message().await], [Some(": invalid_session".into()), None]);
     assert_eq!(polled.await, json!({"events": [], "next_cursor": events[2]["id"]}));
+    assert!(asked.elapsed() < WAIT, "the poll ended with its wait, and not with its session");
     let purchase = shop.order().await;
     assert_eq!(resumed.event().await["purchase_id"], purchase, "another session's stream goes on");
 }

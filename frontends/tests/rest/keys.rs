@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::api::{Api, Call, User, card, category, lamp, unique};
 use crate::cluster::{Cluster, shared};
+use crate::wait::until;
 
 /// Claims for logins and logouts are best-effort, and are abandoned after this long.
 const CLAIMED_WITHIN: Duration = Duration::from_millis(2_500);
@@ -43,15 +44,11 @@ impl TestUser {
 
 /// Uses a key for `first`, and asserts that all other operations reject it. Repeats inconclusive runs.
 async fn assert_single_use(cluster: &Arc<Cluster>, role: &'static str, first: &str, all: &[&str]) {
-    for _ in 0..10 {
-        if check_single_use(cluster, role, first, all).await {
-            return;
-        }
-    }
-    panic!("{role}: {first}: the databases are too slow to take keys");
+    let is_conclusive = async || check_single_use(cluster, role, first, all).await;
+    until(&format!("the databases take the key of {role}: {first}"), is_conclusive).await;
 }
 
-/// Returns false if a response was so slow that its claim may have been abandoned.
+/// Returns false if the key was accepted again after its claim may have been abandoned.
 async fn check_single_use(cluster: &Arc<Cluster>, role: &'static str, first: &str, all: &[&str]) -> bool {
     let base = if role == "buyer" { &cluster.buyers[0] } else { &cluster.sellers[0] };
     let item = User::seller(cluster).await.sell(lamp(category())).await;
@@ -80,7 +77,7 @@ async fn check_single_use(cluster: &Arc<Cluster>, role: &'static str, first: &st
     }
     for then in all.iter().filter(|then| **then != first && **then != "create") {
         let answer = send_with_key(user.does(then, &other)).await;
-        if !in_time.get() {
+        if answer.status != 422 && !in_time.get() {
             return false;
         }
         assert_eq!(answer.status, 422, "{role}: {first}, then {then}: {answer:?}");

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use agora_frontends::payment::{PaymentClient, PaymentError, PaymentTimeouts};
+use agora_frontends::payment::{PaymentClient, PaymentError};
 use agora_proto::Cents;
 use serde_json::{Value, json};
 
 use crate::api::{User, address, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape, shared};
+use crate::wait::{PAYMENT_TIMEOUTS, until};
 
 /// Two of ten lamps at 12.50 are bought.
 struct Order {
@@ -51,19 +52,14 @@ impl Order {
     /// Asserts that the whole charge is paid back: not one more cent can be.
     async fn assert_repaid(&self) {
         let bank = bank(&self.buyer.cluster);
-        let began = std::time::Instant::now();
-        while self.purchase().await["lines"][0]["refund_pending"] == true {
-            assert!(began.elapsed().as_secs() < 60, "the refund is still pending");
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
+        until("it is paid back", async || self.purchase().await["lines"][0]["refund_pending"] != true).await;
         assert_eq!(self.purchase().await["refunded"], "25.00");
         assert_eq!(bank.refund(&self.id, &unique("probe"), Cents(1)).await, Ok(false));
     }
 }
 
 fn bank(cluster: &Cluster) -> PaymentClient {
-    PaymentClient::new(format!("http://{}/", cluster.file.financial.address), PaymentTimeouts::default())
-        .unwrap()
+    PaymentClient::new(format!("http://{}/", cluster.file.financial.address), PAYMENT_TIMEOUTS).unwrap()
 }
 
 #[tokio::test]

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use agora_proto::database::database_server::{self, DatabaseServer};
 use agora_proto::database::{
@@ -21,9 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::api::{User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
-
-/// The client resends a call after this long without a response.
-const RESEND_AFTER: Duration = Duration::from_secs(1);
+use crate::wait::{eventually, until};
 
 /// A mock node that counts calls and rejects them as overloaded.
 #[derive(Clone, Default)]
@@ -84,7 +81,7 @@ impl FullNode {
 }
 
 #[tokio::test]
-async fn overload_fails_fast_except_in_a_started_purchase() {
+async fn overload_is_not_retried_except_in_a_started_purchase() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let item = seller.sell(lamp(category())).await;
@@ -103,29 +100,22 @@ async fn overload_fails_fast_except_in_a_started_purchase() {
         ("a query before a command", buyer.api.call("POST", "/cart/items").json(one)),
     ];
     for (what, call) in calls {
-        let mut tries = 0;
-        let (answer, asked) = loop {
-            let (began, before) = (Instant::now(), full.asked());
-            let answer = call.again().send().await;
-            tries += 1;
-            // A stall of the mock causes a resend, which makes the count inconclusive.
-            if began.elapsed() < RESEND_AFTER || tries == 10 {
-                break (answer, full.asked() - before);
-            }
-        };
+        // A late reply causes a resend. But a frontend that retries on overload never asks only once.
+        let answer = eventually(&format!("{what} takes one attempt"), async || {
+            let before = full.asked();
+            Some(call.again().send().await).filter(|_| full.asked() == before + 1)
+        })
+        .await;
         answer.problem(503, "unavailable");
         assert_eq!(answer.headers["retry-after"], "1", "{what}");
         assert!(answer.body["detail"].as_str().unwrap().contains("nothing happened"), "{answer:?}");
-        assert_eq!(asked, 1, "{what}");
     }
 
     // A purchase is begun in the customer database before the stock is reserved.
     let before = full.asked();
     let purchase = buyer.api.call("POST", "/purchases").key(&unique("k")).json(card()).attempt();
     let purchase = tokio::spawn(purchase);
-    while full.asked() < before + 5 {
-        assert!(!purchase.is_finished(), "it gave up: {:?}", purchase.await);
-        tokio::task::yield_now().await;
-    }
+    until("it is retried or ends", async || purchase.is_finished() || full.asked() >= before + 5).await;
+    assert!(full.asked() >= before + 5, "it gave up: {:?}", purchase.await);
     purchase.abort();
 }

@@ -1,12 +1,13 @@
 //! Password changes, closed accounts and the login throttle.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::future::join_all;
 use serde_json::json;
 
 use crate::api::{Answer, Api, User, category, lamp, unique};
 use crate::cluster::shared;
+use crate::wait::HANG;
 
 async fn log_in(api: &Api, username: &str, password: &str) -> Answer {
     api.post("/sessions", json!({"username": username, "password": password})).await
@@ -59,7 +60,7 @@ async fn concurrent_wrong_passwords_are_throttled_across_frontends() {
     for username in [&unique("nobody"), &buyer.username] {
         let (began, mut statuses) = (Instant::now(), Vec::new());
         while !statuses.contains(&429) {
-            assert!(began.elapsed() < Duration::from_secs(60), "{statuses:?}");
+            assert!(began.elapsed() < HANG, "{statuses:?}");
             let guesses = strangers.iter().cycle().take(8).map(|api| log_in(api, username, "wrong"));
             statuses.extend(join_all(guesses).await.iter().map(|answer| answer.status));
         }

@@ -4,19 +4,28 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use agora_process::Admission;
 use futures::future::join_all;
 use serde_json::json;
 
-use crate::api::{Api, Call, User, lamp, unique};
+use crate::api::{Answer, Api, User, lamp, unique};
 use crate::cluster::{Cluster, Shape, shared};
+use crate::wait::{eventually, until};
 
 pub async fn text(base: &str, path: &str) -> (u16, String) {
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let response = http.get(format!("{base}{path}")).send().await.unwrap();
     (response.status().as_u16(), response.text().await.unwrap())
+}
+
+/// Sends bursts of a request until one gets another status than the usual one, and returns that answer.
+pub async fn first_refusal(usual: u16, ask: impl AsyncFn() -> Answer) -> Answer {
+    eventually("a request is refused", async || {
+        join_all((0..40).map(|_| ask())).await.into_iter().find(|answer| answer.status != usual)
+    })
+    .await
 }
 
 #[tokio::test]
@@ -27,7 +36,6 @@ async fn health_metrics_and_openapi_are_served() {
     buyer.api.get("/nothing").await.problem(404, "not_found");
     let base = &cluster.buyers[0];
     assert_eq!(text(base, "/healthz").await.0, 200);
-    // Polled, because a database may stall briefly.
     cluster.wait_for(&format!("{base}/readyz"));
     let (status, metrics) = text(base, "/metrics").await;
     assert_eq!(status, 200);
@@ -59,7 +67,7 @@ async fn a_full_frontend_returns_503() {
     const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
     let admission = || Admission { frontend_requests: 1, ..Admission::default() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));
-    let address = cluster.file.buyer[0].address;
+    let (address, api) = (cluster.file.buyer[0].address, Api::new(&cluster.buyers[0]));
     // A request with a withheld body holds the only permit. `100 Continue` shows that it was admitted.
     let mut slow = TcpStream::connect(address).unwrap();
     let head = "POST /v1/buyers HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\
@@ -68,7 +76,6 @@ async fn a_full_frontend_returns_503() {
     let mut interim = [0; CONTINUE.len()];
     slow.read_exact(&mut interim).unwrap();
     assert_eq!(interim.as_slice(), CONTINUE);
-    let api = Api::new(&cluster.buyers[0]);
     api.get("/nothing").await.problem(503, "unavailable");
     assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "probes are exempt");
     let mut answer = String::new();
@@ -133,60 +140,57 @@ async fn the_rate_limit_is_per_session() {
     let admission = || Admission { client_requests_per_s: 5, ..Shape::patient() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));
     let (often, seldom) = (User::buyer(&cluster).await, User::buyer(&cluster).await);
-    let answers = join_all((0..40).map(|_| often.api.get("/cart"))).await;
-    let refused = answers.into_iter().find(|answer| answer.status != 200);
-    refused.unwrap().problem(429, "rate_limited");
+    first_refusal(200, async || often.api.get("/cart").await).await.problem(429, "rate_limited");
     seldom.api.get("/cart").await.ok(200);
     assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200, "probes are exempt");
 }
 
-/// Sends the body after the initial deadline. Tries repeatedly, because a busy machine causes other timeouts.
-fn assert_a_late_body_renews_the_deadline(cluster: &Cluster, seller: &User) {
+const DATABASE_TIMEOUT_MS: u64 = 1_000;
+
+/// Sends the body after the initial deadline, so that no attempt succeeds unless the deadline is renewed.
+async fn assert_a_late_body_renews_the_deadline(cluster: &Cluster, seller: &User) {
     let (token, body) = (seller.api.token().unwrap(), lamp(1).to_string());
     let head = format!(
         "POST /v1/items HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Type: application/json\r\n\
          Content-Length: {}\r\nConnection: close\r\n\r\n",
         body.len()
     );
-    let put_on_sale = |_| {
+    until("the item is put on sale", async || {
         let mut stream = TcpStream::connect(cluster.file.seller[0].address).unwrap();
         stream.write_all(head.as_bytes()).unwrap();
-        std::thread::sleep(Duration::from_millis(700));
+        tokio::time::sleep(Duration::from_millis(DATABASE_TIMEOUT_MS + 200)).await;
         stream.write_all(body.as_bytes()).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
-        answer
-    };
-    let answers: Vec<String> =
-        (0..20).map(put_on_sale).take_while(|answer| !answer.starts_with("HTTP/1.1 20")).collect();
-    assert!(answers.len() < 20, "{answers:?}");
+        answer.starts_with("HTTP/1.1 20")
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn requests_fail_fast_without_a_quorum() {
+async fn without_a_quorum_the_database_timeout_ends_a_request() {
     let cluster = Arc::new(Cluster::start(Shape { nodes: 3, frontends: 1, ..Shape::SMALL }));
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
-    // Shortened only now, because creating users may be slow on a busy machine.
-    cluster.set_admission(Admission { answer_within_ms: 500, ..Admission::default() });
+    // Shortened only now, because the calls before must succeed.
+    cluster.set_admission(Admission { answer_within_ms: DATABASE_TIMEOUT_MS, ..Admission::default() });
     for (name, url) in [("seller-1", &cluster.sellers[0]), ("buyer-1", &cluster.buyers[0])] {
         cluster.kill(name);
         cluster.run(name);
         cluster.wait_for(&format!("{url}/readyz"));
     }
-    assert_a_late_body_renews_the_deadline(&cluster, &seller);
+    assert_a_late_body_renews_the_deadline(&cluster, &seller).await;
     cluster.kill("product-1");
     cluster.kill("product-2");
-    let soon = async |call: Call| {
-        let began = Instant::now();
-        let answer = call.send().await;
-        // Below the 10 s hard deadline, with ample slack for a busy machine.
-        assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
-        answer
-    };
     let (seller, buyer) = (seller.api.over_new_connections(), buyer.api.over_new_connections());
-    soon(buyer.call("GET", "/items")).await.problem(503, "unavailable");
-    let change = soon(seller.call("POST", "/items").json(lamp(1))).await;
-    assert!(matches!(change.status, 503 | 504), "{change:?}");
+    let (read, change) = tokio::join!(buyer.get("/items"), seller.post("/items", lamp(1)));
+    // The hard deadline gives the same statuses, but names no database and logs no command.
+    read.problem(503, "unavailable");
+    assert!(read.body["detail"].as_str().unwrap().contains("database can't be reached"), "{read:?}");
+    if change.status != 503 {
+        change.problem(504, "outcome_unknown");
+        let is_logged = async || cluster.logged("seller-1").contains("the outcome of a command is unknown");
+        until("the command is given up", is_logged).await;
+    }
 }
 
 #[tokio::test]
@@ -205,17 +209,13 @@ async fn without_a_database_a_frontend_is_alive_and_not_ready() {
     let buyer = User::buyer(&cluster).await;
     cluster.kill("product-1");
     assert_eq!(text(&cluster.buyers[0], "/healthz").await.0, 200);
-    let mut unready = String::new();
     // Only one database is named, and it may be the other one if that stalls.
-    for _ in 0..10 {
+    until("the product database is named", async || {
         let (status, body) = text(&cluster.buyers[0], "/readyz").await;
         assert_eq!(status, 503);
-        unready = body;
-        if unready.contains("product database") {
-            break;
-        }
-    }
-    assert!(unready.contains("product database"), "{unready}");
+        body.contains("product database")
+    })
+    .await;
     let account = json!({"username": unique("late"), "password": "p", "display_name": "L"});
     buyer.api.without_token().post("/buyers", account).await.ok(201);
     cluster.run("product-1");

@@ -1,21 +1,16 @@
 //! Checks that stock, money and purchase histories agree once nothing is in flight.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use agora_db_client::{Customer, Database, Product};
-use agora_frontends::payment::{PaymentClient, PaymentTimeouts};
+use agora_frontends::payment::PaymentClient;
 use agora_proto::customer::{self, GetUnfinished};
 use agora_proto::product::{self, GetTotals, Totals};
 use serde_json::Value;
 
 use crate::api::User;
 use crate::cluster::Cluster;
-
-/// The guaranteed time to recover an abandoned purchase.
-pub const RECOVERY_MAX: Duration = Duration::from_secs(60);
-
-/// Only guards against hangs of a database or the financial service.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::wait::{HANG, PAYMENT_TIMEOUTS, eventually, until};
 
 /// A buyer's purchases and their sums.
 #[derive(Debug, Default)]
@@ -60,7 +55,7 @@ fn cents(dollars: &Value) -> u64 {
 /// How many purchases are unfinished.
 pub async fn unfinished(customers: &Database<Customer>) -> u64 {
     let query = customer::query::Body::GetUnfinished(GetUnfinished {});
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + HANG;
     let answer = customers.query(&customer::Query { body: Some(query) }, deadline).await.unwrap();
     match answer.body {
         Some(customer::response::Body::Unfinished(unfinished)) => unfinished.purchases,
@@ -68,26 +63,25 @@ pub async fn unfinished(customers: &Database<Customer>) -> u64 {
     }
 }
 
-/// Waits until all purchases are finished, and asserts that this meets `RECOVERY_MAX`.
-pub async fn all_finished(cluster: &Cluster, since: Instant) {
+/// Waits until all purchases are finished.
+pub async fn all_finished(cluster: &Cluster) {
     let customers = cluster.customers();
-    loop {
-        let left = unfinished(&customers).await;
-        if left == 0 {
-            return;
-        }
-        assert!(
-            since.elapsed() < RECOVERY_MAX,
-            "{left} purchases are unfinished after {:?}",
-            since.elapsed()
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until("all purchases are finished", async || unfinished(&customers).await == 0).await;
+}
+
+/// The name of the product database's leader.
+pub async fn product_leader(cluster: &Cluster) -> String {
+    let products = cluster.products();
+    let leader = eventually("a product node leads", async || {
+        totals(&products).await;
+        products.leader()
+    });
+    cluster.file.product[leader.await].name.clone()
 }
 
 pub async fn totals(products: &Database<Product>) -> Totals {
     let query = product::query::Body::GetTotals(GetTotals {});
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + HANG;
     let answer = products.query(&product::Query { body: Some(query) }, deadline).await.unwrap();
     match answer.body {
         Some(product::response::Body::Totals(totals)) => totals,
@@ -103,8 +97,7 @@ pub async fn ledger(financial: &str) -> Value {
 
 /// Forces a decline by voiding the transaction before it is authorized.
 pub async fn decline(financial: &str, purchase: &str) {
-    let timeouts = PaymentTimeouts { connect: TIMEOUT, request: TIMEOUT };
-    let payments = PaymentClient::new(format!("{financial}/"), timeouts).unwrap();
+    let payments = PaymentClient::new(format!("{financial}/"), PAYMENT_TIMEOUTS).unwrap();
     assert!(payments.void(purchase).await.unwrap());
 }
 

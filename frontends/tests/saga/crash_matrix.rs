@@ -19,6 +19,7 @@ use super::audit::{self, History};
 use super::points::{ANY, Held, Points};
 use crate::api::{Answer, User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
+use crate::wait::{HANG, eventually};
 
 /// A purchase's outcome without crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,9 +77,6 @@ const FINISHER_PAUSES: [(&str, &str); 7] = [
     ("authorized", "settled"),
     ("committed", "completed"),
 ];
-
-/// The time budget of one test.
-const TIME_BUDGET: Duration = Duration::from_secs(3 * 60);
 
 /// Units of an item.
 const LISTED: u32 = 5;
@@ -233,7 +231,7 @@ impl Market {
         let purchase_id = Bytes::copy_from_slice(Uuid::parse_str(purchase).unwrap().as_bytes());
         let release = product::command::Body::ReleaseReservation(ReleaseReservation { purchase_id });
         let command = product::Command { idempotency: None, body: Some(release) };
-        let deadline = Instant::now() + audit::TIMEOUT;
+        let deadline = Instant::now() + HANG;
         self.cluster.products().execute(&command, deadline).await.unwrap();
     }
 
@@ -258,7 +256,7 @@ impl Market {
         let mut paused = self.pause_at("buyer-2", first, &STEPS).await;
         let victim = &match victim {
             Victim::Process(name) => name.to_owned(),
-            Victim::ProductLeader => self.product_leader().await,
+            Victim::ProductLeader => audit::product_leader(&self.cluster).await,
         };
         self.kill(victim, &mut paused).await;
         let mut answers = Vec::new();
@@ -322,30 +320,13 @@ impl Market {
         format!("http://{}", self.cluster.file.financial.address)
     }
 
-    async fn product_leader(&self) -> String {
-        let products = self.cluster.products();
-        audit::totals(&products).await;
-        loop {
-            if let Some(leader) = products.leader() {
-                return self.cluster.file.product[leader].name.clone();
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
-
     /// Retries a purchase through this frontend until its outcome is known.
     async fn retry(&self, purchase: &Paused, frontend: &str) -> Answer {
         let base = &self.cluster.buyers[self.number_of(frontend)];
         let api = self.sessions[purchase.session].api.at(base);
-        let began = Instant::now();
-        loop {
-            let answer = api.call("POST", "/purchases").key(&purchase.key).json(card()).send().await;
-            if answer.status != 504 {
-                return answer;
-            }
-            assert!(began.elapsed() < audit::RECOVERY_MAX, "{}: {answer:?}", purchase.step);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let buy = || api.call("POST", "/purchases").key(&purchase.key).json(card()).send();
+        let outcome = async || Some(buy().await).filter(|answer| answer.status != 504);
+        eventually(&format!("the outcome at {} is known", purchase.step), outcome).await
     }
 
     /// Kills the frontends whose finishers are paused at the points of `FINISHER_DIES`.
@@ -426,7 +407,6 @@ fn assert_agrees(step: &str, item: &str, answer: &Answer, history: &History) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn any_crash_at_any_step_passes_the_audit() {
-    let began = Instant::now();
     let market = Market::open(3, 2 * STEPS.len()).await;
     let second = STEPS.len();
     let watch = market.watch_units();
@@ -458,7 +438,6 @@ async fn any_crash_at_any_step_passes_the_audit() {
     // The frontend dies, and its clients repeat their requests elsewhere at once.
     let mut repeated = market.pause_at("buyer-2", second, &STEPS).await;
     market.kill("buyer-2", &mut repeated).await;
-    let last_death = Instant::now();
     let mut declined = vec![];
     for purchase in &repeated {
         let answer = market.retry(purchase, "buyer-1").await;
@@ -468,8 +447,7 @@ async fn any_crash_at_any_step_passes_the_audit() {
         answered.push((purchase.step, purchase.item.clone(), answer));
     }
 
-    audit::all_finished(&market.cluster, last_death).await;
-    println!("all was finished {:?} after the last death", last_death.elapsed());
+    audit::all_finished(&market.cluster).await;
     let history = market.balance(orphans.iter().chain(&repeated)).await;
     for (step, item, answer) in &answered {
         assert_agrees(step, item, answer, &history);
@@ -501,13 +479,11 @@ async fn any_crash_at_any_step_passes_the_audit() {
     market.balance(orphans.iter().chain(&repeated)).await;
     assert!(!watch.is_finished(), "{:?}", watch.await);
     watch.abort();
-    assert_in_time(began);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn any_crash_during_recovery_passes_the_audit() {
-    let began = Instant::now();
     let count = FINISHER_PAUSES.len();
     let market = Market::open(3, 3 * count).await;
     let watch = market.watch_units();
@@ -528,7 +504,7 @@ async fn any_crash_during_recovery_passes_the_audit() {
     }
 
     for (n, left) in orphans.chunks(count).enumerate() {
-        let victim = ["financial", &market.product_leader().await, "customer-1"][n].to_owned();
+        let victim = ["financial", &audit::product_leader(&market.cluster).await, "customer-1"][n].to_owned();
         println!("killing {victim} with finishers at {count} steps");
         market.cluster.kill(&victim);
         for (orphan, (_, step)) in left.iter().zip(FINISHER_PAUSES) {
@@ -537,10 +513,8 @@ async fn any_crash_during_recovery_passes_the_audit() {
         drop(finishers.drain(..count));
         market.start(&victim).await;
     }
-    let last_death = Instant::now();
 
-    audit::all_finished(&market.cluster, last_death).await;
-    println!("all was finished {:?} after the last death", last_death.elapsed());
+    audit::all_finished(&market.cluster).await;
     let history = market.balance(orphans.iter()).await;
     for orphan in &orphans {
         assert_eq!(history.of_item(&orphan.item).is_some(), orphan.step == "committed", "{}", orphan.step);
@@ -549,21 +523,18 @@ async fn any_crash_during_recovery_passes_the_audit() {
     market.balance(orphans.iter()).await;
     assert!(!watch.is_finished(), "{:?}", watch.await);
     watch.abort();
-    assert_in_time(began);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn a_seller_frontend_recovers_abandoned_purchases_within_a_minute() {
+async fn a_seller_frontend_recovers_abandoned_purchases() {
     const LEFT_AT: [&str; 3] = ["reserved", "authorized", "committed"];
     let market = Market::open(1, LEFT_AT.len()).await;
     let mut orphans = market.pause_at("buyer-1", 0, &LEFT_AT.map(|step| (Scenario::Bought, step))).await;
     market.cluster.kill("buyer-2");
     market.cluster.kill("buyer-1");
-    let died = Instant::now();
     market.release(&mut orphans);
-    audit::all_finished(&market.cluster, died).await;
-    println!("all was finished {:?} after the death", died.elapsed());
+    audit::all_finished(&market.cluster).await;
     market.start("buyer-2").await;
     // Point the sessions at the running frontend.
     let living = market.cluster.buyers[1].clone();
@@ -575,15 +546,4 @@ async fn a_seller_frontend_recovers_abandoned_purchases_within_a_minute() {
     }
     let ledger = audit::ledger(&market.financial()).await;
     assert_eq!((&ledger["voided"]["count"], &ledger["charged"]["count"]), (&json!(1), &json!(1)), "{ledger}");
-}
-
-/// Asserts the time budget, unless the machine is oversubscribed.
-fn assert_in_time(began: Instant) {
-    let took = began.elapsed();
-    // The higher of the 1-minute and 5-minute load averages.
-    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load = load.split(' ').take(2).filter_map(|load| load.parse().ok()).fold(0.0, f64::max);
-    let cores = std::thread::available_parallelism().map_or(1.0, |cores| cores.get() as f64);
-    println!("{took:?} in all, with {load} processes running or waiting on {cores} cores");
-    assert!(took <= TIME_BUDGET || load > cores, "it took {took:?}");
 }

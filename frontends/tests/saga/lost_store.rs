@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use agora_net::{Dialer, HostPort};
 use agora_proto::message;
@@ -14,14 +13,7 @@ use super::audit;
 use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp};
 use crate::cluster::{Cluster, Shape};
-
-async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    let began = Instant::now();
-    while !condition().await {
-        assert!(began.elapsed() < Duration::from_secs(60), "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
+use crate::wait::until;
 
 /// Restarts a lone node on an empty directory, and waits until this server's `/readyz` says that it is foreign.
 async fn empty(cluster: &Cluster, name: &str, server: &str) {

@@ -6,6 +6,6 @@ mod lost_store;
 mod other_card;
 mod outage;
 mod payments;
-mod points;
+pub mod points;
 mod refunds;
 mod two_runs;

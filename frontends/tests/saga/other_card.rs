@@ -1,7 +1,7 @@
 //! A retry with the same key and another card is rejected without effect, at any step of the first attempt.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use agora_proto::common::Idempotency;
 use agora_proto::customer::{BeginPurchase, Command, command};
@@ -15,6 +15,7 @@ use super::audit;
 use super::points::{ANY, Held, Points};
 use crate::api::{Answer, User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
+use crate::wait::HANG;
 
 /// A buyer with four of ten lamps in the cart, and the purchase's key.
 struct Checkout {
@@ -63,7 +64,7 @@ impl Checkout {
 
     /// Audits the cluster, and asserts the number of charges.
     async fn assert_charges(&self, purchases: u64) {
-        audit::all_finished(&self.cluster, Instant::now()).await;
+        audit::all_finished(&self.cluster).await;
         audit::balance(&self.cluster, &self.financial(), &[&self.buyer]).await;
         assert_eq!(audit::ledger(&self.financial()).await["charged"]["count"], purchases);
     }
@@ -140,7 +141,7 @@ async fn a_purchase_begun_with_the_legacy_card_mark_can_be_retried() {
         })),
         ..Command::default()
     };
-    checkout.cluster.customers().execute(&begin, Instant::now() + Duration::from_secs(60)).await.unwrap();
+    checkout.cluster.customers().execute(&begin, Instant::now() + HANG).await.unwrap();
     checkout.assert_other_card_rejected().await;
     assert_eq!(checkout.buy().await.ok(201)["purchase_id"], id.to_string());
     checkout.assert_charges(1).await;

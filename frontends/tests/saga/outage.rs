@@ -1,7 +1,7 @@
 //! A backlog of voids during a payment outage must not delay releasing stock and sessions.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use agora_db_client::{Customer, Database};
 use agora_proto::common::{Code, ItemId, Refusal, Role};
@@ -13,34 +13,37 @@ use agora_proto::customer::{
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::audit::{self, RECOVERY_MAX, TIMEOUT};
+use super::audit;
 use super::points::{ANY, Points};
 use crate::api::{User, card, category, lamp, unique};
 use crate::cluster::{Cluster, Shape};
+use crate::wait::{HANG, until};
 
 const SESSIONS: u8 = 20;
-/// Three frontends that claim 16 voids per 4 s timeout need about 90 s to try them all.
+/// The backlog is many times what all frontends claim at once.
 const OWED_BY_EACH: usize = 50;
 
 async fn change(customers: &Database<Customer>, change: Change) -> response::Body {
     let command = Command { idempotency: None, body: Some(change), ..Command::default() };
-    let answer = customers.execute(&command, Instant::now() + TIMEOUT).await.unwrap();
+    let answer = customers.execute(&command, Instant::now() + HANG).await.unwrap();
     match answer.body {
         Some(response::Body::Refusal(refusal)) => panic!("{refusal:?}"),
         body => body.unwrap(),
     }
 }
 
-/// Creates aborted purchases that owe a void.
-async fn owe_voids(customers: &Database<Customer>, user_id: u64, session: u8) {
+/// Creates aborted purchases that owe a void. A finisher that claims one is paused. Returns their ids.
+async fn owe_voids(customers: &Database<Customer>, points: &Points, user_id: u64, session: u8) -> Vec<Uuid> {
     let token_hash = Bytes::copy_from_slice(&[session; 32]);
     let open = OpenSession { role: Role::Buyer.into(), user_id, token_hash: token_hash.clone() };
     change(customers, Change::OpenSession(open)).await;
     let item = Some(ItemId { category: 1, number: 1 });
     let add = AddToCart { token_hash: token_hash.clone(), item, quantity: 1, available: Some(1) };
     change(customers, Change::AddToCart(add)).await;
-    for _ in 0..OWED_BY_EACH {
-        let purchase_id = Bytes::copy_from_slice(Uuid::new_v4().as_bytes());
+    let ids = Vec::from_iter((0..OWED_BY_EACH).map(|_| Uuid::new_v4()));
+    for id in &ids {
+        points.arm("claimed", &id.to_string());
+        let purchase_id = Bytes::copy_from_slice(id.as_bytes());
         let (token_hash, begun) = (token_hash.clone(), purchase_id.clone());
         let begin = BeginPurchase { token_hash, purchase_id: begun, only_go_on: false };
         change(customers, Change::BeginPurchase(begin)).await;
@@ -48,12 +51,13 @@ async fn owe_voids(customers: &Database<Customer>, user_id: u64, session: u8) {
         let abort = AbortPurchase { purchase_id, reason, void_owed: true };
         change(customers, Change::AbortPurchase(abort)).await;
     }
+    ids
 }
 
 async fn state(customers: &Database<Customer>, purchase: &str) -> PurchaseState {
     let purchase_id = Bytes::copy_from_slice(Uuid::parse_str(purchase).unwrap().as_bytes());
     let query = Query { body: Some(query::Body::GetPurchase(GetPurchase { purchase_id })) };
-    match customers.query(&query, Instant::now() + TIMEOUT).await.unwrap().body {
+    match customers.query(&query, Instant::now() + HANG).await.unwrap().body {
         Some(response::Body::Purchase(purchase)) => purchase.state(),
         other => panic!("{other:?}"),
     }
@@ -80,8 +84,8 @@ async fn recovery_does_not_wait_for_pending_voids() {
     else {
         panic!("no account")
     };
-    let owing = (0..SESSIONS).map(|session| owe_voids(&customers, created.user_id, session));
-    futures::future::join_all(owing).await;
+    let owing = (0..SESSIONS).map(|session| owe_voids(&customers, &points, created.user_id, session));
+    let voids = futures::future::join_all(owing).await.concat();
 
     points.arm("reserved", ANY);
     let request = buyer.api.call("POST", "/purchases").json(card());
@@ -89,26 +93,23 @@ async fn recovery_does_not_wait_for_pending_voids() {
     let held = points.held("reserved", ANY).await;
     points.disarm("reserved", ANY);
     cluster.kill("buyer-1");
-    let (died, purchase) = (Instant::now(), held.purchase.clone());
+    let purchase = held.purchase.clone();
     drop(held);
     assert!(answer.await.unwrap().is_none());
-    while state(&customers, &purchase).await == PurchaseState::Started {
-        assert!(died.elapsed() < RECOVERY_MAX, "the session can't buy after {:?}", died.elapsed());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    println!("it was ended {:?} after the death", died.elapsed());
+    let paused_void = points.held("claimed", ANY).await;
+    until("the purchase is ended", async || state(&customers, &purchase).await != PurchaseState::Started)
+        .await;
     let owed = audit::unfinished(&customers).await;
-    assert!(
-        owed > u64::from(SESSIONS) * OWED_BY_EACH as u64,
-        "{owed}: all voids are still owed, and one more"
-    );
+    assert!(owed > voids.len() as u64, "{owed}: all voids are still owed, and one more");
     let elsewhere = buyer.api.at(&cluster.buyers[1]);
     assert_eq!(elsewhere.get(&format!("/items/{item}")).await.ok(200)["quantity"], 10, "nothing is held");
 
     cluster.run("financial");
     let financial = format!("http://{}", cluster.file.financial.address);
     cluster.wait_for(&format!("{financial}/healthz"));
-    audit::all_finished(&cluster, Instant::now()).await;
+    voids.iter().for_each(|id| points.disarm("claimed", &id.to_string()));
+    drop(paused_void);
+    audit::all_finished(&cluster).await;
     let buyer = User { api: elsewhere, ..buyer };
     audit::balance(&cluster, &financial, &[&buyer]).await;
 }

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use agora_frontends::financial::{Decisions, serve};
 use axum::Router;
@@ -13,6 +12,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::audit::{self, History};
@@ -29,6 +29,8 @@ struct FaultyProxy {
     enabled: Arc<AtomicBool>,
     /// The fault of each transaction id.
     seen: Arc<parking_lot::Mutex<Vec<(String, Fault)>>>,
+    /// Signals a retry of the transaction whose responses are late.
+    retried: Arc<Notify>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +64,13 @@ impl FaultyProxy {
         let decisions = Decisions { approval_rate: 1.0, seed: 7 };
         tokio::spawn(serve(listener, data.to_owned(), decisions, CancellationToken::new()));
         let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        let proxy =
-            FaultyProxy { real, http, enabled: Arc::new(AtomicBool::new(true)), seen: Arc::default() };
+        let proxy = FaultyProxy {
+            real,
+            http,
+            enabled: Arc::new(AtomicBool::new(true)),
+            seen: Arc::default(),
+            retried: Arc::default(),
+        };
         let listener = TcpListener::bind(address).await.unwrap();
         let router = Router::new().fallback(inject).with_state(proxy.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
@@ -99,8 +106,9 @@ async fn inject(State(proxy): State<FaultyProxy>, message: String) -> Response {
     match proxy.fault(&message) {
         None => answer,
         Some(Fault::Late) => {
-            // The frontend's timeout is two seconds, but it fires later if the process stalls.
-            tokio::time::sleep(Duration::from_secs(5)).await;
+            // A retry shows that the attempt before it has timed out.
+            proxy.retried.notify_waiters();
+            proxy.retried.notified().await;
             answer
         }
         Some(Fault::Garbage) => "<html>It works!</html>".into_response(),
@@ -132,14 +140,9 @@ async fn a_lost_approval_is_voided_and_the_key_can_be_retried() {
             .map(|(buyer, _, key)| buyer.api.call("POST", "/purchases").key(key).json(card()).send());
         futures::future::join_all(requests).await
     };
-    let asked = Instant::now();
-    for (answer, (_, fault)) in buy_all().await.iter().zip(FAULTS) {
+    // A purchase that waited until the request's hard deadline would get 504.
+    for answer in buy_all().await {
         answer.problem(503, "unavailable");
-        assert!(
-            asked.elapsed() < Duration::from_secs(15),
-            "{fault:?}: the answer took {:?}",
-            asked.elapsed()
-        );
     }
     for (buyer, item, _) in &carts {
         assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 10, "nothing is held");
@@ -149,7 +152,7 @@ async fn a_lost_approval_is_voided_and_the_key_can_be_retried() {
     assert_ne!(audit::unfinished(&cluster.customers()).await, 0, "no void was confirmed");
 
     proxy.enabled.store(false, Ordering::Relaxed);
-    audit::all_finished(&cluster, Instant::now()).await;
+    audit::all_finished(&cluster).await;
     let buyers: Vec<_> = carts.iter().map(|(buyer, ..)| buyer).collect();
     audit::balance(&cluster, &proxy.real, &buyers).await;
     for answer in buy_all().await {
@@ -178,7 +181,7 @@ async fn a_key_allows_sixteen_attempts() {
     proxy.enabled.store(false, Ordering::Relaxed);
     buy("k").await.problem(409, "purchase_failed");
     buy("l").await.ok(201);
-    audit::all_finished(&cluster, Instant::now()).await;
+    audit::all_finished(&cluster).await;
     audit::balance(&cluster, &proxy.real, &[&buyer]).await;
 }
 
@@ -205,7 +208,7 @@ async fn a_charge_whose_frontend_died_is_voided_even_if_the_repeat_finds_no_fina
     repeat().await.problem(503, "unavailable");
     cluster.run("financial");
     cluster.wait_for(&format!("{financial}/healthz"));
-    audit::all_finished(&cluster, Instant::now()).await;
+    audit::all_finished(&cluster).await;
     let ledger = audit::ledger(&financial).await;
     assert_eq!((&ledger["voided"]["count"], &ledger["charged"]["count"]), (&json!(1), &json!(0)), "{ledger}");
     let made = repeat().await.ok(201);

@@ -3,14 +3,13 @@
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// How long a process may take to reach a point.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::wait::HANG;
+
 /// Matches any purchase.
 pub const ANY: &str = "*";
 
@@ -99,7 +98,7 @@ impl Points {
                 arrived.await;
             }
         };
-        let come = tokio::time::timeout(TIMEOUT, come).await;
+        let come = tokio::time::timeout(HANG, come).await;
         come.unwrap_or_else(|_| panic!("no process reached the point {point} of purchase {purchase}"))
     }
 

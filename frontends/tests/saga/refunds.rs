@@ -3,16 +3,16 @@
 //! In the end each line's units must be back once, and its money too.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use super::audit::{self, History, RECOVERY_MAX};
+use super::audit::{self, History};
 use super::points::{Held, Points};
 use crate::api::{Answer, Call, User, category, lamp};
 use crate::cluster::{Cluster, Shape};
+use crate::wait::until;
 
 /// `refund-asked` and `refund-decided` are in the financial service.
 const STEPS: [&str; 7] = [
@@ -126,43 +126,28 @@ impl Market {
 
     /// Retries until it succeeds, which means that the units are back.
     async fn retry(&self, frontend: &str, line: &Line) {
-        let began = Instant::now();
-        loop {
+        until("the line is refunded", async || {
             let answer = self.call(frontend, line).send().await;
-            if answer.status == 200 {
-                return self.assert_restocked(line).await;
-            }
-            assert!(matches!(answer.status, 503 | 504) && began.elapsed() < RECOVERY_MAX, "{answer:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            assert!(matches!(answer.status, 200 | 503 | 504), "{answer:?}");
+            answer.status == 200
+        })
+        .await;
+        self.assert_restocked(line).await;
     }
 
     async fn assert_restocked(&self, line: &Line) {
         assert_eq!(self.buyer.api.get(&format!("/items/{}", line.item)).await.ok(200)["quantity"], 10);
     }
 
-    async fn product_leader(&self) -> String {
-        let products = self.cluster.products();
-        loop {
-            audit::totals(&products).await;
-            if let Some(leader) = products.leader() {
-                return self.cluster.file.product[leader].name.clone();
-            }
-        }
-    }
-
     /// Waits until no refund is pending, and asserts that all `count` purchases were undone exactly once.
-    async fn balance(&self, count: usize, last_death: Instant) {
-        loop {
+    async fn balance(&self, count: usize) {
+        until("no refund is pending", async || {
             let history = History::of(&self.buyer).await;
             let lines: Vec<_> = history.purchases.iter().map(|purchase| &purchase["lines"][0]).collect();
             assert!(lines.len() == count && lines.iter().all(|line| line["status"] != "paid"), "{lines:?}");
-            if lines.iter().all(|line| line.get("refund_pending").is_none()) {
-                break;
-            }
-            assert!(last_death.elapsed() < RECOVERY_MAX, "refunds are pending: {lines:?}");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+            lines.iter().all(|line| line.get("refund_pending").is_none())
+        })
+        .await;
         let ledger = audit::ledger(&self.url("financial")).await;
         let all = json!({"count": count, "cents": 2500 * count});
         assert_eq!((&ledger["charged"], &ledger["refunded"]), (&all, &all));
@@ -192,7 +177,7 @@ async fn any_crash_at_any_step_of_a_refund_pays_back_once() {
     }
 
     // Others die, and the clients wait for their answers.
-    for victim in ["financial", &market.product_leader().await, "customer-1"] {
+    for victim in ["financial", &audit::product_leader(&market.cluster).await, "customer-1"] {
         let paused = market.pause("buyer-2", take(STEPS.len()), &STEPS).await;
         for line in market.kill(victim, paused).await {
             market.retry("buyer-1", &line).await;
@@ -211,14 +196,13 @@ async fn any_crash_at_any_step_of_a_refund_pays_back_once() {
     finishers.iter().for_each(|finisher| market.cluster.kill(finisher));
     orphans.iter().zip(FINISHER_STEPS).for_each(|(orphan, step)| market.points.disarm(step, &orphan.id));
     drop(held);
-    let last_death = Instant::now();
     finishers.iter().for_each(|finisher| market.restart(finisher));
 
-    market.balance(count, last_death).await;
+    market.balance(count).await;
     // A late retry gets the first answer, and changes nothing.
     for orphan in &orphans {
         market.assert_restocked(orphan).await;
         market.retry("buyer-2", orphan).await;
     }
-    market.balance(count, last_death).await;
+    market.balance(count).await;
 }

@@ -1,7 +1,6 @@
 //! Concurrent runs of one purchase, as when a client fails over from a frontend that is still running.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use serde_json::json;
 
@@ -44,7 +43,7 @@ async fn a_payment_that_races_with_compensation_is_voided() {
     drop(paid);
     lucky.await.unwrap().unwrap().problem(409, "insufficient_stock");
 
-    audit::all_finished(&cluster, Instant::now()).await;
+    audit::all_finished(&cluster).await;
     let financial = format!("http://{}", cluster.file.financial.address);
     audit::balance(&cluster, &financial, &[&buyer]).await;
     assert_eq!(audit::ledger(&financial).await["charged"]["count"], 0);
