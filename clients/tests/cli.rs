@@ -290,17 +290,16 @@ async fn usage_errors_honor_json() {
 #[tokio::test]
 async fn a_command_begins_at_the_frontend_that_answered_the_last_one() {
     let home = Home::new();
-    let (hangs, healthy) = (Server::playing([Step::Hang]).await, Server::playing([Step::ok(CART)]).await);
+    // A refusal fails a command that begins there. After a hedge, the first frontend's answer still wins.
+    let refuses = Server::playing([Step::problem(409, "cart_empty", "this is the wrong frontend")]).await;
+    let healthy = Server::playing([Step::ok(CART)]).await;
     assert_eq!(code(&home.run("buyer", &healthy.url(), &["cart"]).await), 0);
-    let both = format!("{},{}", hangs.url(), healthy.url());
+    let both = format!("{},{}", refuses.url(), healthy.url());
     for _ in 0..6 {
         assert_eq!(code(&home.run("buyer", &both, &["cart"]).await), 0);
     }
-    assert_eq!((hangs.seen().len(), healthy.seen().len()), (0, 7));
     // The cached frontend is used only if it is still configured.
-    let other = Server::playing([Step::ok(CART)]).await;
-    assert_eq!(code(&home.run("buyer", &other.url(), &["cart"]).await), 0);
-    assert_eq!((other.seen().len(), healthy.seen().len()), (1, 7));
+    assert_eq!(code(&home.run("buyer", &refuses.url(), &["cart"]).await), 1);
 }
 
 #[tokio::test]

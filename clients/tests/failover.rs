@@ -9,7 +9,7 @@ use crate::support::{Refusing, Seen, Server, Step};
 use agora_clients::model::{Card, Condition, NewItem, Page, Search, Vote};
 use agora_clients::{BuyerClient, Cents, ClientOptions, Error, SellerClient, Start};
 use agora_proto::Purpose;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 const CART: &str = r#"{"lines":[],"total":"0.00","saved_version":0}"#;
@@ -35,19 +35,20 @@ fn options() -> ClientOptions {
     }
 }
 
-/// Advances virtual time in ticks driven by this thread. The client and the servers run on it too, so a stall
-/// of the thread also stops the clock and triggers no timeout.
+/// Advances virtual time by a tick once the client and the servers, which run on this thread, have had many turns.
+/// So an exchange takes the same virtual time on any host.
+///
+/// Tokio's auto-advance would skip to the next timeout while bytes are in a socket. It is off while a task is runnable.
 fn use_virtual_time() {
-    let (ticks, mut ticking) = mpsc::channel(1);
+    const TURNS: usize = 20;
     tokio::time::pause();
-    // A running blocking task inhibits Tokio's auto-advance.
-    tokio::task::spawn_blocking(move || {
-        while ticks.blocking_send(()).is_ok() {
-            std::thread::sleep(TICK);
-        }
-    });
-    tokio::spawn(async move {
-        while ticking.recv().await.is_some() {
+    tokio::spawn(async {
+        loop {
+            for _ in 0..TURNS {
+                tokio::task::yield_now().await;
+            }
+            // Lets the kernel deliver packets that it has deferred.
+            std::thread::sleep(TICK / 10);
             tokio::time::advance(TICK).await;
         }
     });
@@ -205,6 +206,7 @@ async fn when_the_deadline_passes_the_outcome_is_unknown_if_any_attempt_may_have
 
 #[tokio::test]
 async fn call_without_possible_effect_is_unavailable() {
+    use_virtual_time();
     let busy = Server::playing([
         Step::problem(503, "unavailable", "starting"),
         Step::problem(429, "rate_limited", "slower").retry_after(TOO_LONG_S),
@@ -220,7 +222,7 @@ async fn call_without_possible_effect_is_unavailable() {
     let started = Instant::now();
     let error = buyer(vec![hung.url()], short).cart().await.unwrap_err();
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
-    assert!(started.elapsed() < LONG / 2, "the deadline is hard");
+    assert!(started.elapsed() < Duration::from_millis(450), "the deadline is hard");
 }
 
 #[tokio::test]
@@ -266,7 +268,7 @@ async fn frozen_frontend_is_abandoned_before_the_attempt_timeout() {
     let started = Instant::now();
     let client = buyer(vec![frozen.url(), healthy.url()], watchful.clone());
     client.add_to_cart("3-1".parse().unwrap(), 2).await.unwrap();
-    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(1), "{:?} of virtual time", started.elapsed());
     assert_one_call(&attempts(&[&frozen, &healthy]), 2);
 
     let client = buyer(vec![frozen.url()], ClientOptions { deadline: Duration::from_secs(1), ..watchful });
@@ -299,13 +301,14 @@ async fn slow_or_draining_frontend_is_not_abandoned() {
 
 #[tokio::test]
 async fn retry_after_is_honoured_and_bounded() {
+    use_virtual_time();
     let bounded = ClientOptions { retry_after_max: Duration::from_millis(400), ..options() };
     let steps = [Step::problem(503, "unavailable", "starting").retry_after(TOO_LONG_S), Step::ok(CART)];
     let server = Server::playing(steps).await;
     let started = Instant::now();
     buyer(vec![server.url()], bounded).cart().await.unwrap();
     let waited = started.elapsed();
-    assert!(waited >= Duration::from_millis(400) && waited < LONG / 2, "{waited:?}");
+    assert!((400..500).contains(&waited.as_millis()), "{waited:?}");
 }
 
 #[tokio::test]
@@ -358,6 +361,7 @@ async fn budget_limits_retries() {
 
 #[tokio::test]
 async fn first_failover_needs_no_retry_budget() {
+    use_virtual_time();
     let tight = ClientOptions { retry_burst: 1, retry_rate: 0.1, ..options() };
     let dead = Server::playing([Step::Close]).await;
     let healthy = Server::playing([Step::ok(CART)]).await;

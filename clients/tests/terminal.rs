@@ -172,7 +172,7 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_ends_a_call_and_not_the_shell() {
-    let server = Server::playing([Step::Hang, Step::ok(CART)]).await;
+    let server = Server::playing([Step::Hang]).await;
     let state = tempfile::tempdir().unwrap();
     let mut shell = Terminal::buyers_shell(state.path(), &server.url());
     shell.shows("buyer (not logged in)> ");
@@ -181,6 +181,8 @@ async fn an_interrupt_ends_a_call_and_not_the_shell() {
     let pid = nix::unistd::Pid::from_raw(shell.child.id().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
     shell.shows("interrupted");
+    // Only now, or a hedge of the first call could be answered.
+    server.go_on_with(Step::ok(CART));
     shell.shows("buyer (not logged in)> ");
     shell.types("cart\r");
     shell.shows("39.98");

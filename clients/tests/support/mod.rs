@@ -127,6 +127,11 @@ impl Server {
         }
     }
 
+    /// Replaces the rest of the script.
+    pub fn go_on_with(&self, step: Step) {
+        *self.shared.script.lock().unwrap() = [step].into();
+    }
+
     /// Closes new connections, but finishes requests in flight.
     pub fn drain(&self) {
         self.shared.draining.store(true, Ordering::SeqCst);
