@@ -44,7 +44,7 @@ const PING_AFTER: Duration = Duration::from_secs(10);
 /// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let config = ClusterConfig::read(&args.config)?;
-    let runtime = agora_process::internal::database_runtime()?;
+    let runtime = agora_process::runtime()?;
     let result = runtime.block_on(start_and_serve(args.database, &args.name, &config));
     // Blocking tasks must not keep a stopped node alive.
     runtime.shutdown_timeout(CLOSE_TIMEOUT);

@@ -37,6 +37,5 @@ pub mod internal {
     pub use crate::config::{ClusterConfig, Endpoint, Financial, History, MemberIds, Membership};
     pub use crate::log_queue::flush_log;
     pub use crate::logging::queued_stderr;
-    pub use crate::runtime::database_runtime;
     pub use crate::server::bind_server;
 }

@@ -18,19 +18,6 @@ pub fn runtime() -> std::io::Result<Runtime> {
     workers().build()
 }
 
-/// A database node's [`runtime`]. Under the local launcher, it cuts the CPU share of this thread, and of those that it
-/// spawns, to a sixth. An overloaded group has many runnable threads, which would otherwise leave the frontends on its
-/// machine too little CPU to reject the excess quickly.
-///
-/// # Errors
-/// Threads can't be spawned.
-pub fn database_runtime() -> std::io::Result<Runtime> {
-    if is_launched() {
-        be_nicer(8);
-    }
-    runtime()
-}
-
 /// A runtime for a process that shares its machine with a whole cluster. It uses half of the cores, since
 /// more workers would only add wake-ups.
 ///
@@ -73,6 +60,7 @@ pub enum Turn {
 }
 
 impl Turn {
+    /// Each step of niceness leaves a thread four fifths of its CPU share.
     fn niceness(self) -> i32 {
         match self {
             Turn::Second => 5,
@@ -84,17 +72,12 @@ impl Turn {
 /// Lowers the priority of this thread and of those that it spawns. Does nothing on systems without per-thread
 /// niceness.
 pub fn let_others_go_first(turn: Turn) {
-    be_nicer(turn.niceness());
-}
-
-/// Each step of niceness leaves a thread four fifths of its CPU share.
-fn be_nicer(steps: i32) {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(steps) {
-        tracing::debug!(%error, steps, "can't lower this thread's priority");
+    if let Err(error) = rustix::process::nice(turn.niceness()) {
+        tracing::debug!(%error, ?turn, "can't lower this thread's priority");
     }
     #[cfg(not(target_os = "linux"))]
-    let _ = steps;
+    let _ = turn.niceness();
 }
 
 #[cfg(all(test, target_os = "linux"))]
