@@ -21,16 +21,19 @@ fn until_status(home: &Path, what: &str, check: impl Fn(&str) -> bool) {
     });
 }
 
-/// Makes every fsync and directory listing of a process hang, until the result is dropped. `None` if strace is missing or
-/// may not attach.
-fn stall_disk(pid: &str, home: &Path) -> Option<Background> {
+const DISK_CALLS: &str = "fsync,fdatasync,getdents64";
+/// A process that hangs in these runs, but hears nothing.
+const NETWORK_CALLS: &str = "?epoll_wait,epoll_pwait";
+
+/// Makes these system calls of a process hang, until the result is dropped. `None` if strace is missing or may not attach.
+fn stall(calls: &str, pid: &str, home: &Path) -> Option<Background> {
     let (mut strace, log) = (Command::new("strace"), home.join(format!("strace-{pid}")));
     strace.args([
         "-f",
         "-e",
-        "trace=fsync,fdatasync,getdents64",
+        &format!("trace={calls}"),
         "-e",
-        "inject=fsync,fdatasync,getdents64:delay_enter=600s",
+        &format!("inject={calls}:delay_enter=600s"),
         "-p",
         pid,
     ]);
@@ -49,7 +52,8 @@ fn an_idle_group_that_cannot_commit_is_unavailable() {
     for (role, source) in [("customer", "--data data"), ("product", "--config small.toml")] {
         until("healthy", || run_in(home, "health").0 == 0);
         let nodes = processes(data).into_iter().filter(|node| node["role"] == role);
-        let stalled: Option<Vec<_>> = nodes.map(|node| stall_disk(&node["pid"].to_string(), home)).collect();
+        let stalled: Option<Vec<_>> =
+            nodes.map(|node| stall(DISK_CALLS, &node["pid"].to_string(), home)).collect();
         if stalled.is_none() {
             return crate::skip::skip("it needs strace, and permission to attach");
         }
@@ -60,6 +64,32 @@ fn an_idle_group_that_cannot_commit_is_unavailable() {
     until("healthy again", || run_in(home, "health").0 == 0);
     for role in ["customer", "product"] {
         until_replicas_agree(role, 3, data);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn nodes_that_run_but_are_late_are_called_slow_and_no_restart_is_advised() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, data) = (home.path(), &home.path().join("data"));
+    let (config, events) = (write(&small_cluster_of(1, 3, data), home), home.join("events"));
+    let _launcher = Launcher::start_with(
+        Command::new(PROGRAM).stderr(File::create(&events).unwrap()),
+        &["--config", config.to_str().unwrap()],
+    );
+    let stall = |name| stall(NETWORK_CALLS, &status_of(name, data)["pid"].to_string(), home);
+    let Some(stalled) = stall("product-2").zip(stall("product-3")) else {
+        return crate::skip::skip("it needs strace, and permission to attach");
+    };
+    until_file_has(&events, "product database: its nodes run, but are slow");
+    let health = until_health(home, "--data data", 2, &["running, but slow: product-2, product-3"]);
+    let status = run_in(home, "status").1;
+    assert!(status.lines().any(|line| line.split_whitespace().take(2).eq(["product-2", "slow"])), "{status}");
+    let direct = run_in(home, "health --config small.toml").1;
+    drop(stalled);
+    until_health(home, "--data data", 0, &[]);
+    for said in [health, status, direct, fs::read_to_string(events).unwrap()] {
+        assert!(!said.contains("restart"), "{said}");
     }
 }
 

@@ -60,6 +60,40 @@ fn a_lost_quorum_is_named_by_status_health_and_the_launcher() {
     assert!(code == 2 && health.contains("seller frontends: 0 of 1 ready; restart seller-1"), "{health}");
 }
 
+#[test]
+#[ignore = "slow"]
+fn up_is_not_ready_if_old_copies_leave_a_store_without_a_majority() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), small_cluster_of(1, 3, &home.path().join("data")));
+    let config = write(&file, home);
+    let directories = ["product-1", "product-2"].map(|name| (file.data_of(name), home.join(name)));
+    let run_once = || {
+        let mut launcher = Launcher::up(&config);
+        until_health(home, "--data data", 0, &[]);
+        launcher.signal(Signal::SIGTERM);
+        launcher.ended();
+    };
+    run_once();
+    for (directory, copy) in &directories {
+        assert!(Command::new("cp").arg("-a").args([directory, copy]).status().unwrap().success());
+    }
+    run_once();
+    for (directory, copy) in &directories {
+        std::fs::remove_dir_all(directory).unwrap();
+        std::fs::rename(copy, directory).unwrap();
+    }
+    // The launcher would otherwise say so only when its time limit is up, and it would name that limit.
+    let events = home.join("events");
+    let launcher = Launcher::start_with(
+        Command::new(PROGRAM).stderr(File::create(&events).unwrap()),
+        &["--config", config.to_str().unwrap()],
+    );
+    assert_eq!(launcher.ready["ready"], false);
+    until_file_has(&events, " product-1, product-2: its data directory is an old copy");
+    until_health(home, "--data data", 2, &["old copy"]);
+    assert!(!std::fs::read_to_string(events).unwrap().contains("not ready after"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disabled_account_is_locked_out_until_it_is_enabled() {
     let home = tempfile::tempdir().unwrap();

@@ -254,7 +254,7 @@ fn unadopted(status: &ClusterStatus) -> Vec<String> {
 }
 
 fn may_answer(process: &ProcessStatus) -> bool {
-    !matches!(process.condition, Condition::Dead | Condition::Paused)
+    !process.late && !matches!(process.condition, Condition::Dead | Condition::Paused)
 }
 
 /// From a frontend's metrics: a handshake would need the public name, which the cluster file lacks.

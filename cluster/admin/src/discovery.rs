@@ -98,7 +98,7 @@ pub(crate) async fn probe_following_moves(
 /// Without a launcher, a process is up if it answers. Returns the moves that it reports.
 async fn probe(prober: &Prober, status: &mut ProcessStatus, checksums: Checksums) -> Vec<MovedMember> {
     let reply = prober.fill(status, checksums).await;
-    let is_up = reply.is_ok() || prober.is_alive(status.role, &status.address).await;
+    let is_up = reply.is_ok() || !status.late && prober.is_alive(status.role, &status.address).await;
     status.set_condition(if is_up { Condition::Up } else { Condition::Silent });
     reply.unwrap_or_else(|why| {
         status.not_ready_because = Some(why);

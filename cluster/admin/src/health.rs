@@ -11,6 +11,8 @@ use crate::status::{ClusterStatus, Condition, ProcessStatus};
 const NO_MEMBER: &str = "removed from its group, or never added, but listed in this cluster file; \
                          use the current file and stop it for good, or run `agora add-node` if it is new";
 
+const SLOW: &str = "running, but slow:";
+
 /// The severity. Its value is the exit status of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -76,20 +78,21 @@ impl Health {
     }
 }
 
-/// Why a database can't serve, if too few of its voters answer. A voter that the file does not list counts as up.
+/// Why a database can't serve, if too few of its voters are up. One that runs counts, however slow it is, and so does
+/// one that the file does not list.
 pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<String> {
-    let voters = status.voters(role);
-    let votes = |node: &&ProcessStatus| voters.is_none_or(|voters| voters.contains(&node.name));
-    let all = status.group_size(role);
-    let down: Vec<_> =
-        status.of_role(role).filter(votes).filter(|node| node.applied.is_none() && !node.ready).collect();
+    let is_down = |node: &&ProcessStatus| !node.answers() && (!node.up || checkup.fails_tls(node));
+    let down: Vec<_> = status.voting(role).filter(is_down).collect();
     // A stray node is no help to the shop's group. If only such nodes answer, the quorum in question is theirs.
-    let strays = status.of_role(role).filter(votes).filter(|node| node.stray && voters.is_some()).count();
+    let strays = status.voting(role).filter(|node| node.stray && status.voters(role).is_some()).count();
+    let all = status.group_size(role);
     let (up, needed) = (all.saturating_sub(down.len() + strays), all / 2 + 1);
     // A lone financial service is simply up or down.
     (up < needed && all > usize::from(role == Role::Financial)).then(|| {
         let verb = if down.iter().any(|node| checkup.fails_tls(node)) {
             "TLS fails, so check your certificate and those of"
+        } else if down.iter().any(|node| node.late) {
+            "check"
         } else if down.iter().any(|node| node.condition == Condition::Paused) {
             "resume or restart"
         } else {
@@ -101,10 +104,29 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
             false => "start the stray nodes on their own data, or run `agora recover NODE --into DIR`".into(),
         };
         format!(
-            "{}: quorum lost, {up} of {all} nodes answer and it needs {needed}; {remedy}",
+            "{}: quorum lost, {up} of {all} nodes are up and it needs {needed}; {remedy}",
             tier_name(role)
         )
     })
+}
+
+/// Whether so many voters gave no status that the others are no majority.
+pub fn too_few_answer(status: &ClusterStatus, role: Role) -> bool {
+    2 * status.voting(role).filter(|node| !node.answers()).count() >= status.group_size(role)
+}
+
+/// Whether the cluster may serve in a moment with no help, as after an election. A verdict should wait for that.
+pub fn is_unsettled(status: &ClusterStatus, checkup: &Checkup) -> bool {
+    let may_serve = |it: &&ProcessStatus| {
+        let may_run = it.up || it.late || it.answers();
+        it.ready || may_run && it.alarms.is_empty() && !it.stray && !checkup.fails_tls(it)
+    };
+    let is_majority = |role, nodes: usize| 2 * nodes > status.group_size(role);
+    let can_elect = |role| is_majority(role, status.voting(role).filter(may_serve).count());
+    let has_elected = |role| is_majority(role, status.voting(role).filter(|node| node.ready).count());
+    let mut frontends = status.processes.iter().filter(|it| !it.role.is_group() && it.up).filter(may_serve);
+    Role::GROUPS.into_iter().any(|role| can_elect(role) && !has_elected(role))
+        || can_elect(Role::Customer) && can_elect(Role::Product) && frontends.any(|it| !it.ready)
 }
 
 /// Whether a frontend runs, and is not ready only because a database is not.
@@ -146,7 +168,8 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
         writes => unknown <= status.group_size(role) / 2 && writes.iter().all(|write| !write.progressed),
     };
     // `lost_quorum` takes the voters that could not be asked for live ones.
-    let is_unexplained = unknown > 0 || unprobed_voters(status, role).is_empty();
+    let is_unexplained =
+        (unknown > 0 || unprobed_voters(status, role).is_empty()) && !too_few_answer(status, role);
     (is_stalled && is_unexplained && lost_quorum(status, checkup, role).is_none()).then(|| {
         (Level::Unavailable, format!("{}: commits nothing, although a quorum answers", tier_name(role)))
     })
@@ -166,11 +189,12 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
     let remedy = |process: &ProcessStatus| match process.condition {
         Condition::Dead => "restart",
         Condition::Paused => "resume",
+        _ if process.is_slow() => SLOW,
         Condition::Up | Condition::Elsewhere | Condition::Silent => "check",
     };
     let mut problem =
         format!("{}: {} of {} ready", tier_name(role), healthy.len(), healthy.len() + unhealthy.len());
-    for verb in ["restart", "resume", "check"] {
+    for verb in ["restart", "resume", "check", SLOW] {
         let concerned: Vec<_> = unhealthy.iter().copied().filter(|process| remedy(process) == verb).collect();
         if !concerned.is_empty() {
             problem += &format!("; {verb} {}", names(&concerned));
@@ -256,7 +280,83 @@ mod tests {
         (stray.applied, stray.voters) = (Some(99), Some(vec!["a".into()]));
         assert_eq!(verdict(&status), (Level::Degraded, "product database: 2 of 3 ready; check a".into()));
         status.processes[2] = ProcessStatus::new("c", Role::Product, ([127, 0, 0, 1], 1).into());
-        assert!(verdict(&status).1.ends_with("1 of 3 nodes answer and it needs 2; restart at least 1 of c"));
+        assert!(verdict(&status).1.ends_with("1 of 3 nodes are up and it needs 2; restart at least 1 of c"));
+    }
+
+    /// Makes it a process that gave no status.
+    fn mute(node: &mut ProcessStatus, condition: Condition) {
+        *node = ProcessStatus::new(&node.name, node.role, node.address.clone());
+        node.set_condition(condition);
+    }
+
+    /// A group with a letter for each node: ready, electing, slow, booting, timed out without a launcher, dead or
+    /// an old copy.
+    fn group_of(letters: &str) -> ClusterStatus {
+        let mut status = group(|_| {});
+        for (node, letter) in status.processes.iter_mut().zip(letters.chars()) {
+            match letter {
+                'e' => node.ready = false,
+                's' | 'b' => mute(node, Condition::Up),
+                't' => mute(node, Condition::Silent),
+                'd' => mute(node, Condition::Dead),
+                'o' => raise(node, Kind::Damaged),
+                _ => {}
+            }
+            node.late = matches!(letter, 's' | 't');
+        }
+        status
+    }
+
+    #[test]
+    fn only_nodes_that_are_known_to_be_down_are_to_be_restarted() {
+        for (letters, level, problem) in [
+            ("rrs", Level::Degraded, "2 of 3 ready; running, but slow: c"),
+            ("rss", Level::Degraded, "1 of 3 ready; running, but slow: b, c"),
+            ("ess", Level::Unavailable, "0 of 3 ready; check a; running, but slow: b, c"),
+            ("bbb", Level::Unavailable, "0 of 3 ready; check a, b, c"),
+            (
+                "sdd",
+                Level::Unavailable,
+                "quorum lost, 1 of 3 nodes are up and it needs 2; restart at least 1 of b, c",
+            ),
+            (
+                "ett",
+                Level::Unavailable,
+                "quorum lost, 1 of 3 nodes are up and it needs 2; check at least 1 of b, c",
+            ),
+        ] {
+            assert_eq!(
+                verdict(&group_of(letters)),
+                (level, format!("product database: {problem}")),
+                "{letters}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_verdict_waits_for_an_election_but_not_for_an_operator() {
+        let is_waited_for = |letters| is_unsettled(&group_of(letters), &Checkup::default());
+        assert_eq!(["eed", "red", "sss", "rtt"].map(is_waited_for), [true; 4]);
+        assert_eq!(["rrr", "rrd", "rre", "rrs", "edd", "eoo"].map(is_waited_for), [false; 6]);
+    }
+
+    #[test]
+    fn a_verdict_waits_for_a_frontend_unless_a_database_is_out() {
+        for (products, is_waited_for) in [("rrd", true), ("edd", false)] {
+            let mut status = group_of(products);
+            for (role, ready) in [(Role::Customer, true), (Role::Buyer, false)] {
+                let unprobed = ProcessStatus::new("x", role, ([127, 0, 0, 1], 1).into());
+                status.processes.push(ProcessStatus { ready, up: true, ..unprobed });
+            }
+            assert_eq!(is_unsettled(&status, &Checkup::default()), is_waited_for);
+        }
+    }
+
+    #[test]
+    fn a_group_awaits_its_operator_once_the_nodes_without_alarms_are_no_majority() {
+        let awaits = |letters| group_of(letters).awaits_operator(Role::Product);
+        assert_eq!(["ooo", "ooe", "oob", "oed", "ott"].map(awaits), [true; 5]);
+        assert_eq!(["oee", "obb", "oet", "oor", "edd"].map(awaits), [false; 5]);
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub mod internal {
     pub use crate::discovery::{discover, follow_moves, list_members};
     pub use crate::error::{reported, shown};
     pub use crate::group::{Group, find_member};
-    pub use crate::health::{lost_quorum, waits_for_database};
+    pub use crate::health::{is_unsettled, lost_quorum, too_few_answer, waits_for_database};
     pub use crate::ports::{
         belongs_here, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
         wildcard,

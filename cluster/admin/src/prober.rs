@@ -32,7 +32,8 @@ use tonic::transport::Channel;
 use crate::status::{Alarm, ProcessStatus, voter_names};
 use crate::survey::Survey;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Enough for a process on a busy machine, and longer than the 2 s that a frontend's `/readyz` waits for the databases.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A checksum reads all history. The pings detect a node that has stalled.
@@ -45,6 +46,22 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const NOT_LISTENING: &str = "not listening yet";
 /// Before this cluster version, the customer group's members are those of the cluster file.
 pub(crate) const RESIZABLE_SINCE: u32 = 7;
+
+/// Why a probe brought no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProbeError {
+    /// This is no evidence that the process is down.
+    #[error("no answer within {}", humantime::format_duration(*.0))]
+    Late(Duration),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<ProbeError> for String {
+    fn from(error: ProbeError) -> String {
+        error.to_string()
+    }
+}
 
 /// Whether a node also computes the checksum of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,14 +208,23 @@ impl Prober {
         address: &HostPort,
         request: StatusRequest,
     ) -> Result<Option<StatusReply>, String> {
+        Ok(self.ask(role, address, request).await?)
+    }
+
+    async fn ask(
+        &self,
+        role: Role,
+        address: &HostPort,
+        request: StatusRequest,
+    ) -> Result<Option<StatusReply>, ProbeError> {
         if !role.is_group() {
-            return self.http_ready(role, address, "readyz").await.map(|()| None);
+            return self.ask_http(role, address, "readyz").await.map(|()| None);
         }
         match self.call_status(role, address, request).await? {
             Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => {
-                self.http_ready(role, address, "healthz").await.map(|()| None)
+                self.ask_http(role, address, "healthz").await.map(|()| None)
             }
-            reply => reply.map(Some).map_err(|status| describe(&status)),
+            reply => reply.map(Some).map_err(|status| ProbeError::Failed(describe(&status))),
         }
     }
 
@@ -231,7 +257,9 @@ impl Prober {
         request: StatusRequest,
     ) -> Result<Vec<MovedMember>, String> {
         let (role, address) = (status.role, status.address.clone());
-        let Some(mut reply) = self.report(role, &address, request).await? else {
+        let reply = self.ask(role, &address, request).await;
+        status.late = matches!(reply, Err(ProbeError::Late(_)));
+        let Some(mut reply) = reply? else {
             status.ready = true;
             return Ok(Vec::new());
         };
@@ -265,9 +293,9 @@ impl Prober {
         role: Role,
         address: &HostPort,
         request: StatusRequest,
-    ) -> Result<tonic::Result<StatusReply>, String> {
+    ) -> Result<tonic::Result<StatusReply>, ProbeError> {
         let timeout = if request.checksum { CHECKSUM_TIMEOUT } else { PROBE_TIMEOUT };
-        call(timeout, self.node(role, address)?.status(request)).await
+        call(timeout, self.node(role, address).map_err(ProbeError::Failed)?.status(request)).await
     }
 
     /// The members that any of a group's nodes in the file knows of, with repeats. Stray nodes have no say.
@@ -338,7 +366,7 @@ impl Prober {
         let timeout = if process.ready { CHECK_TIMEOUT } else { PROBE_TIMEOUT };
         Some(match tokio::time::timeout(timeout, inspecting).await {
             Ok(inspected) => inspected.map_err(|error| error.to_string()),
-            Err(_) => Err(no_answer(timeout)),
+            Err(_) => Err(ProbeError::Late(timeout).into()),
         })
     }
 
@@ -381,14 +409,18 @@ impl Prober {
 
     /// Checks that `GET /path` succeeds.
     pub async fn http_ready(&self, role: Role, address: &HostPort, path: &str) -> Result<(), String> {
-        match self.get(role, address, path).await {
-            Ok(answer) if answer.status().is_success() => Ok(()),
-            Ok(answer) => Err(format!("/{path} returned {}", answer.status())),
-            Err(error) if error.is_timeout() => Err(no_answer(PROBE_TIMEOUT)),
+        Ok(self.ask_http(role, address, path).await?)
+    }
+
+    async fn ask_http(&self, role: Role, address: &HostPort, path: &str) -> Result<(), ProbeError> {
+        Err(ProbeError::Failed(match self.get(role, address, path).await {
+            Ok(answer) if answer.status().is_success() => return Ok(()),
+            Ok(answer) => format!("/{path} returned {}", answer.status()),
+            Err(error) if error.is_timeout() => return Err(ProbeError::Late(PROBE_TIMEOUT)),
             Err(error) => {
-                Err(io_cause(&error).unwrap_or_else(|| anyhow::Error::new(error).root_cause().to_string()))
+                io_cause(&error).unwrap_or_else(|| anyhow::Error::new(error).root_cause().to_string())
             }
-        }
+        }))
     }
 }
 
@@ -415,8 +447,8 @@ fn is_unknown_call(status: &tonic::Status) -> bool {
 pub(crate) async fn call<T>(
     timeout: Duration,
     reply: impl Future<Output = tonic::Result<tonic::Response<T>>>,
-) -> Result<tonic::Result<T>, String> {
-    let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| no_answer(timeout))?;
+) -> Result<tonic::Result<T>, ProbeError> {
+    let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| ProbeError::Late(timeout))?;
     Ok(reply.map(tonic::Response::into_inner))
 }
 
@@ -436,10 +468,6 @@ fn io_cause(error: &dyn Error) -> Option<String> {
         io::ErrorKind::ConnectionRefused => NOT_LISTENING.to_owned(),
         _ => format!("unreachable: {error}"),
     })
-}
-
-fn no_answer(timeout: Duration) -> String {
-    format!("no answer within {}", humantime::format_duration(timeout))
 }
 
 #[cfg(test)]

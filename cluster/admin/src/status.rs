@@ -59,10 +59,21 @@ impl ClusterStatus {
         !node.ready && ready.peek().is_some() && ready.all(lacks_it)
     }
 
-    /// Whether alarms keep all running nodes of a group from serving until an operator acts.
+    /// The nodes that vote in a group or, if none reports the voters, all that the cluster file lists.
+    pub(crate) fn voting(&self, role: Role) -> impl Iterator<Item = &ProcessStatus> {
+        let voters = self.voters(role);
+        self.of_role(role).filter(move |node| voters.is_none_or(|voters| voters.contains(&node.name)))
+    }
+
+    /// Whether alarms keep a group from serving until an operator acts: every node that runs has one, or the others are
+    /// no majority.
     pub fn awaits_operator(&self, role: Role) -> bool {
-        let mut running = self.of_role(role).filter(|node| node.up || node.answers()).peekable();
-        running.peek().is_some() && running.all(|node| node.lasting_alarm().is_some())
+        let has_alarm = |node: &ProcessStatus| node.lasting_alarm().is_some();
+        let lost = self.voting(role).filter(|node| has_alarm(node) || node.condition == Condition::Dead);
+        self.of_role(role).any(has_alarm)
+            && !self.of_role(role).any(|node| node.ready)
+            && (2 * lost.count() >= self.group_size(role)
+                || self.of_role(role).filter(|node| node.up || node.answers()).all(has_alarm))
     }
 
     /// The number of a group's voters or, if no node reports them, of its nodes in the cluster file.
@@ -225,6 +236,9 @@ pub struct ProcessStatus {
     /// Whether it belongs to another group than the shop's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stray: bool,
+    /// Whether its probe timed out. Unlike a refused connection, that does not show that it is down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
     /// The id of the shop that it serves, if a checkup has found one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shop: Option<String>,
@@ -271,6 +285,7 @@ impl ProcessStatus {
             clock_skew_ms: None,
             alarms: Vec::new(),
             stray: false,
+            late: false,
             shop: None,
         }
     }
@@ -279,6 +294,11 @@ impl ProcessStatus {
     pub fn set_condition(&mut self, condition: Condition) {
         self.condition = condition;
         self.up = condition == Condition::Up;
+    }
+
+    /// Whether it is known to run, and did not answer in time.
+    pub fn is_slow(&self) -> bool {
+        self.up && self.late
     }
 
     /// Whether it has an alarm of this kind.

@@ -109,7 +109,7 @@ impl Takeover {
                     bail!(describe(&status))
                 }
                 Ok(Err(status)) => describe(&status),
-                Err(why) => why,
+                Err(late) => late.into(),
             };
             ensure!(began.elapsed() < self.timeout, "{why}; run this command again");
             sleep(RETRY_INTERVAL).await;

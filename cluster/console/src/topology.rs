@@ -191,6 +191,8 @@ fn fix(probe: &Probe) -> String {
     let verb = match (probe.state(), probe.is_isolated) {
         (State::Isolated, _) => "reconnect",
         (State::Starting, _) => "wait for",
+        // It may only be slow.
+        (State::Unreachable, _) => "check",
         (State::Frozen, false) => "resume",
         (State::Frozen, true) => "resume and reconnect",
         (_, true) => "restart and reconnect",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_admin::ClusterError;
-use agora_admin::internal::{Alarm, ProcessStatus};
+use agora_admin::internal::{Alarm, ClusterStatus};
 use agora_process::Role;
 use agora_proto::SNAPSHOT_PROGRESS;
 use futures::StreamExt;
@@ -19,6 +19,8 @@ use crate::process::{Life, Process, Spec};
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const ALARM_INTERVAL: Duration = Duration::from_millis(500);
+/// A node with a corrupt file may still vote, so a sound minority gets this long to win an election.
+const ELECTION_GRACE: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Waits until every running local process is ready.
@@ -64,38 +66,44 @@ impl Cluster {
     }
 
     /// Returns once there are lasting alarms, and they explain each running process that is not ready. Waiting any
-    /// longer for the startup is then of no use. The result names the processes that have exited.
+    /// longer for the startup is then of no use. If they keep a store from serving, the other processes get only
+    /// `others_within`. The result names the processes that have exited.
     #[doc(hidden)]
-    pub async fn wait_for_alarms(&self) -> Vec<ClusterError> {
-        'poll: loop {
+    pub async fn wait_for_alarms(&self, others_within: Duration) -> Vec<ClusterError> {
+        let (began, mut out_since) = (Instant::now(), None);
+        loop {
             tokio::time::sleep(ALARM_INTERVAL).await;
             let status = self.probe_groups().await;
-            let alarmed: Vec<&ProcessStatus> =
-                status.processes.iter().filter(|node| node.lasting_alarm().is_some()).collect();
-            if alarmed.is_empty() {
-                continue;
+            let has_alarm = status.processes.iter().any(|node| node.lasting_alarm().is_some());
+            let is_out = Role::GROUPS.into_iter().any(|role| status.awaits_operator(role));
+            out_since = is_out.then(|| out_since.unwrap_or_else(Instant::now));
+            let out_for = out_since.map_or(Duration::ZERO, |since| since.elapsed());
+            let is_overdue = out_for >= ELECTION_GRACE && began.elapsed() >= others_within;
+            if is_overdue || has_alarm && self.alarms_explain_all(&status, out_for).await {
+                let exited = self.local().into_iter().filter(|it| it.life().is_down());
+                return exited.map(|it| died_at_start(&it)).collect();
             }
-            let is_out = status.awaits_operator(Role::Customer) || status.awaits_operator(Role::Product);
-            for process in self.local() {
-                let (Spec { name, role, address, .. }, prober) = (&process.spec, &self.inner.prober);
-                let probed = match role.is_group() {
-                    _ if process.life().is_down() || alarmed.iter().any(|node| node.name == *name) => Ok(()),
-                    // Frontends wait for that database, and so does a new group.
-                    false if is_out => prober.http_ready(*role, address, "healthz").await,
-                    true if is_out => prober.ready(*role, address).await,
-                    _ => prober.serves_shop(*role, address).await,
-                };
-                if probed.is_err() {
-                    continue 'poll;
-                }
-            }
-            return self
-                .local()
-                .iter()
-                .filter(|it| it.life().is_down())
-                .map(|it| died_at_start(it))
-                .collect();
         }
+    }
+
+    async fn alarms_explain_all(&self, status: &ClusterStatus, out_for: Duration) -> bool {
+        let is_out = status.awaits_operator(Role::Customer) || status.awaits_operator(Role::Product);
+        for process in self.local() {
+            let (Spec { name, role, address, .. }, prober) = (&process.spec, &self.inner.prober);
+            let has_alarm = status.of_role(*role).any(|it| it.name == *name && it.lasting_alarm().is_some());
+            let probed = match role.is_group() {
+                _ if process.life().is_down() || has_alarm => Ok(()),
+                true if status.awaits_operator(*role) && out_for >= ELECTION_GRACE => Ok(()),
+                // Frontends wait for that database, and so does a new group.
+                false if is_out => prober.http_ready(*role, address, "healthz").await,
+                true if is_out => prober.ready(*role, address).await,
+                _ => prober.serves_shop(*role, address).await,
+            };
+            if probed.is_err() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns a node's lasting alarm once it has one.

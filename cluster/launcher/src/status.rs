@@ -35,7 +35,11 @@ impl Cluster {
 
     async fn status_of(&self, process: &Process, checksums: Checksums) -> ProcessStatus {
         let Spec { name, role, address, .. } = &process.spec;
-        let life = process.life();
+        let life = match process.life() {
+            // Someone else has sent it SIGSTOP.
+            Life::Up { pid } if process.is_frozen() => Life::Paused { pid },
+            life => life,
+        };
         // A running local process is reported even if its node has moved away.
         let moved_to = self.moved_to(name).filter(|_| life.pid().is_none());
         let mut status = ProcessStatus::new(name, *role, moved_to.as_ref().unwrap_or(address).clone());

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use agora_admin::internal::ProcessStatus;
 use agora_admin::{Checksums, INTERRUPTED, out};
@@ -13,9 +13,7 @@ use agora_launcher::internal::{Response, call, fetch_status};
 
 use crate::cli::target::DataArgs;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A reason in which only numbers change is printed at this interval.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn send(cluster: &DataArgs, request: Request, done: &str) -> anyhow::Result<ExitCode> {
     send_to(&cluster.launcher().await?, request, done).await
@@ -44,33 +42,56 @@ pub async fn send_with_progress(data: &Path, request: Request, done: &str) -> an
     }
 }
 
-/// Prints why each database node is not ready, whenever that changes. Never returns.
+/// Prints a line whenever the cluster's progress has changed, at most one every few seconds. Never returns.
 pub async fn print_progress(data: &Path) {
-    let mut printed: BTreeMap<String, (String, Instant)> = BTreeMap::new();
+    let mut printed = None;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(status) = fetch_status(data, Checksums::Skip).await else {
-            continue;
-        };
-        let is_node = |process: &&ProcessStatus| process.role.is_group() && !process.ready;
-        let late = status.processes.iter().filter(is_node);
-        for (name, reason) in late.filter_map(reason) {
-            let words = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-            let is_new = |(last, at): &(String, Instant)| {
-                *last != reason && (words(last) != words(&reason) || at.elapsed() >= REPEAT_INTERVAL)
-            };
-            if printed.get(&name).is_none_or(is_new) {
-                out::note(&format!("waiting: {name}: {reason}"));
-                printed.insert(name, (reason, Instant::now()));
-            }
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        let line = fetch_status(data, Checksums::Skip).await.ok().and_then(|it| progress(&it.processes));
+        if let Some(line) = line.filter(|line| printed.as_ref() != Some(line)) {
+            out::note(printed.insert(line));
         }
     }
 }
 
-fn reason(process: &ProcessStatus) -> Option<(String, String)> {
+/// How many local processes are ready, and the commonest reason of the nodes that are not. Frontends only wait for those.
+fn progress(processes: &[ProcessStatus]) -> Option<String> {
     // Skip a node that the command itself has stopped.
-    let why =
-        process.not_ready_because.as_ref().filter(|_| process.pid.is_some() || process.died.is_some())?;
-    let applied = process.applied.map(|applied| format!(" (applied {applied})")).unwrap_or_default();
-    Some((process.name.clone(), format!("{why}{applied}")))
+    let local: Vec<_> = processes.iter().filter(|it| it.pid.is_some() || it.died.is_some()).collect();
+    let mut reasons = BTreeMap::<_, Vec<_>>::new();
+    for process in local.iter().filter(|process| !process.ready) {
+        let why = process.not_ready_because.as_deref().unwrap_or_default();
+        reasons.entry((process.role.is_group(), why)).or_default().push(*process);
+    }
+    let ((_, why), waiting) = reasons.into_iter().max_by_key(|((is_node, _), all)| (*is_node, all.len()))?;
+    let who = match waiting.as_slice() {
+        [ProcessStatus { name, applied: Some(applied), .. }] => format!("{name} (applied {applied})"),
+        all => all.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", "),
+    };
+    let ready = local.iter().filter(|process| process.ready).count();
+    Some(format!("{ready} of {} processes are ready; {who}: {why}", local.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_process::Role;
+
+    use super::*;
+
+    #[test]
+    fn progress_is_one_line_with_the_commonest_reason_of_the_nodes() {
+        let process = |name: &str, role, why: Option<&str>| ProcessStatus {
+            pid: Some(7),
+            ready: why.is_none(),
+            not_ready_because: why.map(Into::into),
+            ..ProcessStatus::new(name, role, ([127, 0, 0, 1], 1).into())
+        };
+        let mut all = vec![process("c1", Role::Customer, None)];
+        assert_eq!(progress(&all), None);
+        all.extend(["b1", "b2", "b3"].map(|name| process(name, Role::Buyer, Some("503"))));
+        all.push(ProcessStatus { applied: Some(9), ..process("c2", Role::Customer, Some("behind")) });
+        assert_eq!(progress(&all).unwrap(), "1 of 5 processes are ready; c2 (applied 9): behind");
+        all.extend(["p1", "p2"].map(|name| process(name, Role::Product, Some("no leader"))));
+        assert_eq!(progress(&all).unwrap(), "1 of 7 processes are ready; p1, p2: no leader");
+    }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_admin::internal::{ClusterStatus, ProcessStatus, compare, discover};
+use agora_admin::internal::{ClusterStatus, ProcessStatus, compare, discover, is_unsettled};
 use agora_admin::{Checksums, Checkup, Health, Level, Prober, Verdict, out};
 use agora_launcher::internal::fetch_status;
 use agora_process::Role;
@@ -26,7 +26,10 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(10);
 /// time that a node waits for a position.
 const LOOKAHEAD: Duration = Duration::from_millis(200);
 const LOOKAHEAD_MAX: Duration = Duration::from_millis(1600);
-/// An election or an epoch change should not fail a check, so a bad result is confirmed after this long.
+/// How long a verdict waits for an election or an epoch change to end, and how often it looks meanwhile.
+const SETTLE_WITHIN: Duration = Duration::from_secs(5);
+const SETTLE_INTERVAL: Duration = Duration::from_millis(250);
+/// A node that rejoins should not fail `health`, so a bad result is confirmed after this long.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
@@ -80,12 +83,15 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
         return watch(&source, &args).await;
     }
     let mut failed = BTreeSet::new();
-    let (mut status, verdicts) = if args.verify {
-        progress::show(|| "computing checksums".into(), compared(&source, &mut failed)).await?
+    let (status, checkup, verdicts) = if args.verify {
+        let comparing = compared(&source, &mut failed);
+        let (mut status, verdicts) = progress::show(|| "computing checksums".into(), comparing).await?;
+        let checkup = source.check(&mut status).await?;
+        (status, checkup, verdicts)
     } else {
-        (fetch(&source, Checksums::Skip).await?, Vec::new())
+        let (status, checkup) = examine_settled(&source).await?;
+        (status, checkup, Vec::new())
     };
-    let checkup = source.check(&mut status).await?;
     out::line(&render(&status, &checkup, &verdicts, &args)?);
     let mut code = if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     for name in failed {
@@ -163,6 +169,18 @@ async fn examine(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)
     let mut status = fetch(source, Checksums::Skip).await?;
     let checkup = source.check(&mut status).await?;
     Ok((status, checkup))
+}
+
+/// Like [`examine`], but waits briefly for an election in progress.
+async fn examine_settled(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)> {
+    let deadline = Instant::now() + SETTLE_WITHIN;
+    loop {
+        let (status, checkup) = examine(source).await?;
+        if !is_unsettled(&status, &checkup) || Instant::now() >= deadline {
+            return Ok((status, checkup));
+        }
+        tokio::time::sleep(SETTLE_INTERVAL).await;
+    }
 }
 
 pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
@@ -364,7 +382,7 @@ async fn check(args: &DataArgs) -> anyhow::Result<Health> {
     let (mut status, mut checkup) = examine(&source).await?;
     if Health::evaluate(&status, &checkup).level != Level::Healthy {
         tokio::time::sleep(CONFIRM_AFTER).await;
-        (status, checkup) = examine(&source).await?;
+        (status, checkup) = examine_settled(&source).await?;
     }
     let mut health = Health::evaluate(&status, &checkup);
     health.problems.extend(super::table::reasons(&status, &checkup));

@@ -4,8 +4,10 @@ use agora_admin::internal::{ClusterStatus, ProcessStatus, waits_for_database};
 use agora_admin::{Checkup, Condition, group_remarks, out};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 
-const HEADER: [&str; 8] = ["process", "state", "pid", "address", "role", "term", "applied", "disk"];
-const NUMERIC: [&str; 4] = ["pid", "term", "applied", "disk"];
+/// The customer group counts epochs, and the Raft groups count terms.
+const ERA: &str = "epoch/term";
+const HEADER: [&str; 8] = ["process", "state", "pid", "address", "role", ERA, "applied", "disk"];
+const NUMERIC: [&str; 4] = ["pid", ERA, "applied", "disk"];
 
 pub(super) fn table(status: &ClusterStatus, checkup: &Checkup) -> String {
     let mut table = without(status, checkup, None);
@@ -62,6 +64,7 @@ fn row(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> [S
     let number = |value: Option<u64>| value.map(|value| value.to_string()).unwrap_or_default();
     let state = match process.condition {
         _ if waits_for_database(status, checkup, process) => "waiting".to_owned(),
+        _ if process.is_slow() => "slow".to_owned(),
         Condition::Up if !process.ready => "unready".to_owned(),
         Condition::Up | Condition::Elsewhere if checkup.has_broken_link(&process.name) => {
             "degraded".to_owned()

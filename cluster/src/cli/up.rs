@@ -1,16 +1,17 @@
 //! `up`: runs a cluster in the foreground until it is stopped.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod events;
+
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE};
-use agora_admin::internal::{ClusterStatus, ProcessStatus, belongs_here, lost_quorum, on_disk, standard};
+use agora_admin::internal::{ProcessStatus, belongs_here, on_disk, standard};
 use agora_admin::{
-    Checksums, Checkup, ClusterError, Condition, Endpoints, INTERRUPTED, group_remarks, interrupted, listen,
-    out, tier_name, time,
+    Checksums, ClusterError, Condition, Endpoints, INTERRUPTED, interrupted, listen, out, tier_name, time,
 };
 use agora_console::Mode;
 use agora_launcher::internal::StartOptions;
@@ -22,15 +23,13 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::events::{print_event, print_events};
 use crate::cli::console::{check_port, serve_console};
 use crate::cli::request::print_progress;
 use crate::cli::target::DEFAULT_DATA;
 
 /// Generous, because large databases load slowly and other machines are started separately.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(600);
-/// Progress is printed once startup takes longer than this.
-const PROGRESS_DELAY: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -83,9 +82,10 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     let mut control = None;
     let served = async {
         control = Some(serve_control(cluster.clone(), stop.clone())?);
+        let config = cluster.config();
         let missing = tokio::select! {
             missing = wait_for_startup(&cluster, all_within, enough_within) => missing?,
-            () = print_progress_if_slow(&cluster) => return Ok(()),
+            () = print_progress(&config.data) => return Ok(()),
             () = stop.cancelled() => return Ok(()),
         };
         // Only now, so that it can't take a port that a process is about to bind.
@@ -129,7 +129,7 @@ async fn wait_for_startup(
             Err(late @ ClusterError::NotReady { .. }) => late,
             served => return served,
         },
-        exits = cluster.wait_for_alarms() => return Ok(exits),
+        exits = cluster.wait_for_alarms(all_within) => return Ok(exits),
     };
     let has_alarm = cluster.probe_groups().await.processes.iter().any(|node| node.lasting_alarm().is_some());
     if has_alarm { Ok(vec![failure]) } else { Err(failure) }
@@ -180,11 +180,6 @@ async fn wait_for_names(file: &ClusterConfig, within: Duration) {
     }
 }
 
-async fn print_progress_if_slow(cluster: &Cluster) {
-    tokio::time::sleep(PROGRESS_DELAY).await;
-    print_progress(&cluster.config().data).await;
-}
-
 fn cluster_file(args: &UpArgs) -> anyhow::Result<ClusterConfig> {
     let data = args.data.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DATA));
     let last = data.join("cluster.toml");
@@ -230,9 +225,13 @@ async fn announcement(
 ) -> anyhow::Result<String> {
     let status = cluster.probe(Checksums::Skip).await;
     let Endpoints { buyer, seller, customer_db, product_db, financial } = cluster.endpoints();
+    // A group that has passed the wait may be in an election just now.
+    let has_timed_out = missing.iter().any(|failure| matches!(failure, ClusterError::NotReady { .. }));
     let is_out = |role: &Role| {
-        status.of_role(*role).any(|node| node.lasting_alarm().is_some())
-            && status.of_role(*role).all(|node| !node.ready)
+        status.awaits_operator(*role)
+            || has_timed_out
+                && status.of_role(*role).any(|node| node.lasting_alarm().is_some())
+                && status.of_role(*role).all(|node| !node.ready)
     };
     let out = Role::GROUPS.into_iter().find(is_out);
     if json {
@@ -337,56 +336,6 @@ fn concerns(failure: &ClusterError, process: &str) -> bool {
         }
         _ => false,
     }
-}
-
-/// Prints an event on standard error, with the time.
-fn print_event(event: &str) {
-    out::note(&format!("{} {event}", humantime::format_rfc3339_seconds(SystemTime::now())));
-}
-
-/// Prints alarms, the leader and epoch changes since this status, and quorums lost and regained. Never returns.
-async fn print_events(cluster: &Cluster, mut status: ClusterStatus) {
-    let (mut last, mut printed) = (BTreeMap::new(), BTreeSet::new());
-    loop {
-        printed.retain(|(name, _)| status.processes.iter().any(|node| node.name == *name && !node.ready));
-        let alarms =
-            status.processes.iter().flat_map(|node| node.alarms.iter().map(move |it| (&node.name, it)));
-        let new = alarms.filter(|(name, alarm)| printed.insert(((*name).clone(), alarm.kind.clone())));
-        group_remarks(new.map(|(name, alarm)| (name.as_str(), alarm.detail.clone())))
-            .iter()
-            .for_each(|it| print_event(it));
-        for role in Role::GROUPS {
-            let tier = tier_name(role);
-            let Some(now) = group_state(cluster, &status, role).await else { continue };
-            match (last.insert(role, now.clone()), &now) {
-                (Some(before), _) if before == now => {}
-                (None, Ok(_)) => {}
-                (Some(Err(_)), Ok(state)) => print_event(&format!("{tier}: quorum regained; {state}")),
-                (Some(Ok(_)), Ok(state)) => print_event(&format!("{tier}: {state}")),
-                (_, Err(lost)) => print_event(lost),
-            }
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        status = cluster.probe_groups().await;
-    }
-}
-
-/// The group's leader or roster, or `Err` without a quorum. `None` during an election.
-async fn group_state(
-    cluster: &Cluster,
-    status: &ClusterStatus,
-    role: Role,
-) -> Option<Result<String, String>> {
-    if lost_quorum(status, &Checkup::default(), role).is_some() {
-        // The remedy depends on whether TLS is the cause.
-        return lost_quorum(status, &Checkup::of_tls(&cluster.config(), status).await, role).map(Err);
-    }
-    let ready = status.processes.iter().filter(|node| node.role == role && node.ready);
-    let node = ready.max_by_key(|node| node.epoch_or_term())?;
-    Some(Ok(match &node.roster {
-        Some(roster) => format!("epoch {}, roster {}", node.epoch?, roster.join(", ")),
-        None => format!("{} is the leader in term {}", node.leader.as_ref()?, node.term?),
-    }))
 }
 
 #[cfg(test)]
