@@ -58,6 +58,7 @@ pub(crate) async fn when_stalled<T, F: Future<Output = Option<T>>>(
     replace: impl Fn() -> F,
 ) -> T {
     loop {
+        pipeline.liveness.until_suspected().await;
         no_reply_for(pipeline, timeout).await;
         let replies = pipeline.replies();
         if pipeline.liveness.is_silent()

@@ -162,6 +162,7 @@ pub(crate) struct Liveness {
     /// Each overdue call holds a receiver.
     silent: watch::Sender<bool>,
     overdue: Notify,
+    suspected: Notify,
 }
 
 impl Liveness {
@@ -184,9 +185,17 @@ impl Liveness {
         }
     }
 
+    /// Waits until the node is silent. Unlike [`Self::until_silent`], it causes no probes.
+    pub(crate) async fn until_suspected(&self) {
+        while !self.is_silent() {
+            self.suspected.notified().await;
+        }
+    }
+
     /// Marks the node silent until the probe is answered.
     pub(crate) async fn suspect_during(&self, probe: impl Future<Output = ()>) {
         self.silent.send_replace(true);
+        self.suspected.notify_one();
         probe.await;
         self.silent.send_replace(false);
     }

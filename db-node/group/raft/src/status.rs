@@ -157,7 +157,9 @@ fn why_not_leading(view: &View, log: &LogStore, metrics: &Metrics) -> Option<&'s
 /// lost disk.
 fn why_not_a_voter(view: &View, metrics: &Metrics) -> Option<String> {
     let (me, membership) = (view.me, &metrics.membership_config);
-    if membership.membership().get_node(&me).is_none() && view.hears_no_leader() {
+    // A new node hears of its leader before it has the first membership.
+    let is_unlisted = membership.log_id().is_some() && membership.membership().get_node(&me).is_none();
+    if is_unlisted && view.hears_no_leader() {
         return Some(UNKNOWN.into());
     }
     if membership.voter_ids().all(|voter| voter != me) {

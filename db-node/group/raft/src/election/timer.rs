@@ -86,7 +86,7 @@ impl ElectionTimer {
             runtime::select! {
                 changed = leaders.changed() => if changed.is_err() { return },
                 _ = links.changed() => {},
-                () = sleep(TICK) => {},
+                () = sleep(self.time_to_next_check()) => {},
             }
             // On a leader, openraft's timer does one thing: it recovers from a failed leadership transfer.
             let (config, leads) = (self.view.raft.runtime_config(), self.view.leads());
@@ -102,6 +102,14 @@ impl ElectionTimer {
                 return;
             }
         }
+    }
+
+    /// A follower has nothing to check until its leader could have timed out. A broken link wakes it sooner.
+    fn time_to_next_check(&self) -> Duration {
+        let links = &self.view.links;
+        let leader = self.followed().map(|vote| vote.leader_id.node_id).filter(|leader| links.is_up(*leader));
+        let left = leader.map(|leader| links.failure_timeout(leader).saturating_sub(self.view.silence()));
+        left.unwrap_or_default().max(TICK)
     }
 
     /// Repeats the pre-vote until there is a leader or an election.
@@ -236,6 +244,8 @@ impl ElectionTimer {
     fn was_removed(&self, node: NodeId, last: Option<LogId>) -> bool {
         let metrics = self.view.metrics();
         let membership = &metrics.membership_config;
-        (last..=metrics.last_applied).contains(membership.log_id()) && membership.get_node(&node).is_none()
+        membership.log_id().is_some()
+            && (last..=metrics.last_applied).contains(membership.log_id())
+            && membership.get_node(&node).is_none()
     }
 }
