@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use agora_machine::{Record, StateMachine};
 use agora_product::ProductDb;
+use agora_proto::internal::TimeUnit::Minutes;
 use agora_storage::StateStore;
 use group::{MEMBERS, addresses, encoded, fill, leader, member, open, setting};
 use items::{CATEGORIES, change, register};
@@ -43,7 +44,9 @@ async fn main() -> ExitCode {
 
 async fn measure() -> ExitCode {
     let (items, seed) = (setting("AGORA_ITEMS", 1_000_000), setting("AGORA_SEED", 1));
-    let (minutes, rate) = (setting("AGORA_MINUTES", 60), setting("AGORA_RATE", 800));
+    let length = std::env::var("AGORA_MINUTES").unwrap_or_else(|_| "60".into());
+    let length = Minutes.parse(&length, 0.0..=1e6).unwrap_or_else(|error| panic!("AGORA_MINUTES: {error}"));
+    let (minutes, rate) = (length.as_secs_f64() / 60.0, setting("AGORA_RATE", 800));
     let root = tempfile::tempdir().expect("a directory");
     let addresses = addresses().await;
     let mut group = Vec::new();
@@ -61,7 +64,7 @@ async fn measure() -> ExitCode {
     let (mut live, mut most, mut recent_peak) = (live(&state).await, 0.0_f64, 0.0_f64);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while started.elapsed() < Duration::from_secs(60 * minutes) {
+    while started.elapsed() < length {
         ticks.tick().await;
         let due = items + (started.elapsed().as_secs_f64() * rate as f64) as u64;
         fill(&writer, (next..due).map(|at| encoded(at, change(&mut random, &numbers)))).await;

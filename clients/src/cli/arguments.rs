@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agora_proto::internal::TimeUnit::Seconds;
 use clap::{Args, Command, Parser, Subcommand};
 
 use super::program::Metadata;
@@ -46,8 +47,9 @@ pub(super) struct Common {
     #[arg(long, value_name = "FILE", global = true)]
     pub session_file: Option<PathBuf>,
     /// Deadline for a call, including retries
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, global = true, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    timeout: u64,
+    #[arg(long, value_name = "TIME", default_value = "30s", global = true)]
+    #[arg(value_parser = |text: &str| Seconds.parse(text, 0.001..=3600.0))]
+    timeout: Duration,
     /// Log each attempt to standard error
     #[arg(long, short, global = true)]
     pub verbose: bool,
@@ -89,11 +91,7 @@ impl Common {
     }
 
     pub fn options(&self) -> ClientOptions {
-        ClientOptions {
-            deadline: Duration::from_secs(self.timeout),
-            start: Start::Random,
-            ..ClientOptions::default()
-        }
+        ClientOptions { deadline: self.timeout, start: Start::Random, ..ClientOptions::default() }
     }
 }
 

@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_admin::{out, time};
+use agora_admin::out;
 use agora_db_client::internal::{Customer, Product, rotate_signing_key, set_disabled, signing_keys};
 use agora_process::Role;
 use agora_proto::common;
+use agora_proto::internal::parse_time;
 use agora_proto::v1::customer::{self, SetDisabled, SigningKey};
 use agora_proto::v1::product::response::Body;
 use agora_proto::v1::product::{self, WithdrawItems};
@@ -92,7 +93,7 @@ async fn withdraw(source: &SourceArgs, seller_id: u64) -> anyhow::Result<()> {
 pub struct RotateArgs {
     /// How long earlier keys still verify. The default is a token's lifetime. After a leak, give 0s: users with
     /// a JWT must then log in again.
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "24h")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "24h")]
     overlap: Duration,
     #[command(flatten)]
     source: SourceArgs,

@@ -7,6 +7,7 @@ use agora_admin::certificates::{self, Authority, CA_DAYS, DEFAULT_DAYS};
 use agora_admin::out;
 use agora_net::{AddressError, CertRole, HostPort};
 use agora_process::Tls;
+use agora_proto::internal::TimeUnit::Days;
 use anyhow::{Context, ensure};
 use clap::Args;
 
@@ -24,8 +25,8 @@ pub struct CertArgs {
     /// The CA's directory. Issuing a certificate creates a CA if there is none.
     #[arg(long, value_name = "DIR")]
     tls: PathBuf,
-    /// Validity.
-    #[arg(long, default_value_t = DEFAULT_DAYS, value_parser = clap::value_parser!(u16).range(0..=CA_DAYS.into()))]
+    /// Validity; a bare number is days.
+    #[arg(long, value_name = "TIME", default_value_t = DEFAULT_DAYS, value_parser = days)]
     days: u16,
     /// Renew every certificate in DIR that is not revoked, with its key, role and hosts.
     #[arg(long, conflicts_with_all = ["name", "role", "host", "revoke"])]
@@ -33,6 +34,10 @@ pub struct CertArgs {
     /// Revoke all of NAME's certificates, by a revocation list in DIR/ca.pem. Its next one gets a new key.
     #[arg(long, conflicts_with_all = ["role", "host", "days"])]
     revoke: bool,
+}
+
+fn days(text: &str) -> anyhow::Result<u16> {
+    Ok(Days.count(text, 0..=CA_DAYS.into())?.try_into()?)
 }
 
 fn host(text: &str) -> Result<String, AddressError> {

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_admin::{ClusterError, Ports, interrupted, listen, out, time};
+use agora_admin::{ClusterError, Ports, interrupted, listen, out};
 use agora_launcher::internal::StartOptions;
+use agora_proto::internal::parse_time;
 use anyhow::{Context, ensure};
 use clap::Args;
 use tempfile::TempDir;
@@ -19,7 +20,7 @@ pub struct DemoArgs {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Time limit for the cluster to become ready.
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "30s")]
     ready_within: Duration,
     #[command(flatten)]
     web: demo_web::WebArgs,

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agora_admin::internal::with_recorded_changes;
-use agora_admin::{Access, Checksums, INTERRUPTED, Members, listen, time};
+use agora_admin::{Access, Checksums, INTERRUPTED, Members, listen};
 use agora_backup::Archive;
 use agora_db_client::{Database, Schema};
 use agora_launcher::internal::fetch_status;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
+use agora_proto::internal::parse_time;
 use anyhow::Context;
 use clap::Args;
 
@@ -70,7 +71,7 @@ pub struct SourceArgs {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// How long to keep retrying while a store is unavailable. It does not limit a transfer.
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "20s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "20s")]
     pub timeout: Duration,
 }
 

@@ -37,8 +37,8 @@ pub struct FailoverArgs {
     /// How the victim fails.
     #[arg(long, default_value = "kill")]
     fault: Fault,
-    /// Round-trip time to add between database nodes, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t)]
+    /// Round-trip time to add between database nodes; a bare number is milliseconds.
+    #[arg(long, value_name = "TIME", default_value_t)]
     rtt: Rtt,
     /// Number of successive faults.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]

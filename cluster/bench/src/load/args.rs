@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agora_process::LogStore;
 use agora_process::internal::ClusterConfig;
+use agora_proto::internal::TimeUnit::Seconds;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args};
 
@@ -56,12 +57,12 @@ pub struct LoadArgs {
     /// nodes, the JSON is a list.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100), conflicts_with = "kill")]
     pub runs: u16,
-    /// Measurement time in seconds.
-    #[arg(long, value_name = "S", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    pub seconds: u64,
-    /// Warm-up time in seconds. Before the first run, the idle cluster's CPU use is measured for as long.
-    #[arg(long, value_name = "S", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=3_600))]
-    pub warmup: u64,
+    /// Measurement time.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = |text: &str| Seconds.parse(text, 1.0..=86_400.0))]
+    pub seconds: Duration,
+    /// Warm-up time. Before the first run, the idle cluster's CPU use is measured for as long.
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = |text: &str| Seconds.parse(text, 0.0..=3_600.0))]
+    pub warmup: Duration,
     /// Connections to each database node, which the clients share.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub connections: u32,
@@ -75,8 +76,8 @@ pub struct LoadArgs {
     /// Delay this customer node's messages to its peers by up to 25 ms each. Temporary cluster only.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "config"])]
     pub slow: Option<String>,
-    /// Round-trip time to add between database nodes, in milliseconds. Temporary cluster only.
-    #[arg(long, value_name = "MS", default_value_t, conflicts_with_all = ["data", "config"])]
+    /// Round-trip time to add between database nodes; a bare number is milliseconds. Temporary cluster only.
+    #[arg(long, value_name = "TIME", default_value_t, conflicts_with_all = ["data", "config"])]
     pub rtt: Rtt,
     /// Log store of the product nodes. Temporary cluster only.
     #[arg(long, value_name = "STORE", default_value = "sled", conflicts_with_all = ["data", "config"])]
@@ -118,7 +119,7 @@ impl LoadArgs {
             bail!("--value-bytes is for --op listing, and for --target product without --items");
         }
         if let Some(kill) = &self.kill {
-            let is_in_time = kill.is_within(Duration::from_secs(seconds));
+            let (is_in_time, seconds) = (kill.is_within(seconds), seconds.as_secs_f64());
             ensure!(is_in_time, "--kill comes after the measurement, which takes {seconds} s: see --seconds");
             ensure!(!self.is_for_each_node(), "--kill needs a single measurement: name one node with --node");
         }

@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use agora_admin::Alias;
+use agora_proto::internal::parse_time;
 use anyhow::Result;
 use serde::Serialize;
 use tokio::time::sleep_until;
@@ -33,8 +34,7 @@ impl FromStr for Kill {
         if who.is_empty() {
             return Err("must name the process to kill, as in leader@5s".into());
         }
-        let at =
-            humantime::parse_duration(at).map_err(|error| format!("{at:?} is not a duration: {error}"))?;
+        let at = parse_time(at).map_err(|error| format!("the time after the @: {error}"))?;
         Ok(Kill { who: who.to_owned(), at })
     }
 }

@@ -92,7 +92,7 @@ async fn start(args: &LoadArgs, runner: &Runner, program: Option<PathBuf>, log: 
 /// The reports of one or two sites, by node and then by run.
 async fn measure_all(args: &LoadArgs, runner: &Runner, sites: &[Site]) -> Result<[Vec<Report>; 2]> {
     let nodes = args.nodes(&sites[0].config())?;
-    let idle = sites.iter().map(|site| idle_cpu_percent(site, Duration::from_secs(args.warmup)));
+    let idle = sites.iter().map(|site| idle_cpu_percent(site, args.warmup));
     let idle = runner.interruptible(try_join_all(idle)).await?;
     let mut turns = Vec::new();
     for ((index, site), items) in
@@ -105,7 +105,7 @@ async fn measure_all(args: &LoadArgs, runner: &Runner, sites: &[Site]) -> Result
     for node in nodes.iter().flat_map(|node| std::iter::repeat_n(node, args.runs.into())) {
         for &(index, ref workload) in &turns {
             if let Some(other) = sites.get(1 - index) {
-                let idle = wait_until_idle(other, 2 * Duration::from_secs(args.seconds));
+                let idle = wait_until_idle(other, 2 * args.seconds);
                 runner.shutdown.stop.run_until_cancelled(idle).await.transpose()?;
             }
             let (only_node, node) = node.clone().unzip();
@@ -168,8 +168,7 @@ async fn measure(
     };
     let clients = runner.interruptible(prepare(&config, workload)).await?;
 
-    let record =
-        |pace| Recorder::new(pace, Duration::from_secs(args.warmup), Duration::from_secs(args.seconds));
+    let record = |pace| Recorder::new(pace, args.warmup, args.seconds);
     let background = their_pace.map(record).transpose()?;
     let rate = args.rate.map(f64::from);
     let recorder = record(rate.map_or(Pace::Closed, Pace::Open))?;

@@ -18,6 +18,7 @@ use agora_admin::out;
 use agora_launcher::internal::StartOptions;
 use agora_launcher::{Cores, RunningCluster};
 use agora_process::internal::ClusterConfig;
+use agora_proto::internal::TimeUnit::Seconds;
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
@@ -37,8 +38,9 @@ pub struct OverloadArgs {
     /// The workload sent to the buyer frontends.
     #[arg(long, default_value = "mixed", value_parser = independent_op())]
     op: Op,
-    /// Measurement time per rate in seconds, split into three rounds.
-    #[arg(long, value_name = "S", default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    /// Measurement time per rate, in whole seconds, split into three rounds.
+    #[arg(long, value_name = "TIME", default_value = "6s")]
+    #[arg(value_parser = |text: &str| Seconds.count(text, 1..=3_600).map(u64::from))]
     seconds: u64,
     /// The rates, as multiples of the capacity.
     #[arg(long, value_name = "X", value_delimiter = ',', default_values_t = [0.5, 0.8, 1.0, 1.5, 2.0, 3.0], value_parser = multiple)]

@@ -6,6 +6,7 @@ use std::{fmt, io};
 
 use agora_launcher::internal::StartOptions;
 use agora_process::Role;
+use agora_proto::internal::{TimeError, TimeUnit};
 use agora_workload::internal::{Callers, Proxies};
 use agora_workload::network::{Cut, Direction, Flow, Network};
 use serde::{Deserialize, Serialize};
@@ -50,11 +51,10 @@ impl Rtt {
 }
 
 impl FromStr for Rtt {
-    type Err = String;
+    type Err = TimeError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let ms = text.parse().ok().filter(|ms| (0.0..=MAX_MS).contains(ms));
-        ms.map(Rtt).ok_or_else(|| format!("expected milliseconds from 0 to {MAX_MS}, like 10 or 0.5"))
+    fn from_str(text: &str) -> Result<Self, TimeError> {
+        TimeUnit::Milliseconds.parse(text, 0.0..=MAX_MS).map(|rtt| Rtt(rtt.as_nanos() as f64 / 1e6))
     }
 }
 
@@ -71,9 +71,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_milliseconds_in_range_parse() {
-        assert_eq!("0.5".parse(), Ok(Rtt(0.5)));
-        for wrong in ["", "-1", "NaN", "inf", "1001", "10ms"] {
+    fn only_times_in_range_parse() {
+        assert_eq!(
+            ["0.5", "10ms", "1s"].map(|text| text.parse::<Rtt>().unwrap()),
+            [0.5, 10.0, 1000.0].map(Rtt)
+        );
+        for wrong in ["", "-1", "NaN", "inf", "1001", "2s"] {
             assert!(wrong.parse::<Rtt>().is_err(), "{wrong}");
         }
     }

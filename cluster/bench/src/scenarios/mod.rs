@@ -47,8 +47,8 @@ pub struct ScenariosArgs {
     /// Calls per client per run [default: 1000; --quick: 300]
     #[arg(long, value_name = "C", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     calls: Option<u32>,
-    /// Round-trip time to add between database nodes, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t)]
+    /// Round-trip time to add between database nodes; a bare number is milliseconds.
+    #[arg(long, value_name = "TIME", default_value_t)]
     rtt: Rtt,
     /// Random seed for the workload.
     #[arg(long, value_name = "N", default_value_t = 1)]

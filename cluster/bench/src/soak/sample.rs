@@ -4,8 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use agora_admin::internal::ProcessStatus;
-use agora_admin::{out, time};
+use agora_admin::out;
 use agora_process::Log;
+use agora_proto::internal::parse_time;
 use clap::Args;
 use serde::Serialize;
 
@@ -18,7 +19,7 @@ pub struct SoakArgs {
     #[arg(long, value_name = "NAME", default_value = "customer-3")]
     pub down: String,
     /// How long the node stays down.
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "10m")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10m")]
     pub time: Duration,
     /// Number of closed-loop writers.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -27,10 +28,10 @@ pub struct SoakArgs {
     #[arg(long, default_value_t = 1_000_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: u32,
     /// Sampling interval for memory and disk use.
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "10s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10s")]
     pub every: Duration,
     /// Time limit for the restarted node to catch up, rejoin the roster and serve calls.
-    #[arg(long, value_name = "TIME", value_parser = time, default_value = "5m")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "5m")]
     pub back_within: Duration,
     /// Log slots retained for the node that is down.
     #[arg(long, value_name = "SLOTS", default_value_t = Log::default().keep_slots, value_parser = clap::value_parser!(u64).range(1..))]
