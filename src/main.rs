@@ -8,6 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use agora_clients::cli::{buyer_command, buyer_main, seller_command, seller_main};
+use agora_cluster::internal::with_grouped_help;
 use clap::{Arg, Command, value_parser};
 use clap_complete::Shell;
 #[cfg(not(feature = "chaos"))]
@@ -25,7 +26,7 @@ fn main() -> ExitCode {
         Some("chaos") => return agora_chaos::run_from(arguments_of("agora chaos")),
         _ => {}
     }
-    let matches = command().get_matches();
+    let matches = with_grouped_help(command()).get_matches();
     match matches.subcommand_matches("completions").and_then(|args| args.get_one::<Shell>("shell")) {
         Some(shell) => completions(*shell),
         None => agora_cluster::run_matches(&matches),

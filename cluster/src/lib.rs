@@ -41,7 +41,7 @@ pub mod internal {
     pub use agora_backup::internal::{backup, restore, snapshot};
     pub use agora_launcher::internal::StartOptions;
 
-    pub use crate::cli::health_of;
+    pub use crate::cli::{health_of, with_grouped_help};
 }
 
 /// Runs the server that `argv[0]` names, if any. The launcher re-executes itself under a server's name, so all

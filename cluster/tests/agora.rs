@@ -3,6 +3,7 @@
 
 use std::process::{Child, Command, Stdio};
 
+use agora_clients::cli::{buyer_command, seller_command};
 use agora_process::{FreePorts, standard_cluster};
 
 fn agora(line: &str) -> Command {
@@ -35,6 +36,59 @@ fn help_version_and_completions_cover_every_program() {
         let (exit, text) = run(&mut agora(line));
         assert!(exit == code && text.contains(expected), "{line}: {exit}: {text}");
     }
+}
+
+#[test]
+fn help_lists_every_command_in_exactly_one_group() {
+    let (_, script) = run(&mut agora("completions fish"));
+    let top = script.lines().filter(|line| line.contains("_needs_command\""));
+    let mut commands: Vec<_> =
+        top.filter_map(|line| line.split_once(" -a \"")?.1.split('"').next()).collect();
+    commands.retain(|name| *name != "help");
+    commands.sort_unstable();
+    for line in ["--help", "-h", "help", ""] {
+        let (_, help) = run(&mut agora(line));
+        let mut listed = Vec::new();
+        for (heading, first) in [("Run", "demo"), ("Break", "kill"), ("Operate", "health"), ("Shop", "buyer")]
+        {
+            let group = help.split("\n\n").find_map(|part| part.strip_prefix(&format!("{heading}:\n")));
+            let names = group.expect(&help).lines().filter_map(|line| line[2..].split(' ').next());
+            let names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+            assert_eq!(names[0], first);
+            listed.extend(names);
+        }
+        listed.sort_unstable();
+        assert_eq!(listed, commands, "agora {line}");
+    }
+}
+
+#[test]
+fn every_duration_takes_a_unit_or_a_bare_number() {
+    let mut pending =
+        vec![agora_cluster::command(), buyer_command(), seller_command(), agora_chaos::command()];
+    let words = "time timeout within every interval after overlap warmup rtt ms seconds minutes hours days";
+    let (mut checked, mut wrong) = (0, Vec::new());
+    while let Some(command) = pending.pop() {
+        pending.extend(command.get_subcommands().cloned());
+        for flag in command.get_arguments().filter(|flag| flag.get_action().takes_values()) {
+            let name = flag.get_long().unwrap_or_default();
+            let says_time = flag.get_value_names().is_some_and(|names| names[0] == "TIME");
+            if !says_time && !words.split(' ').any(|word| name.rsplit('-').next() == Some(word)) {
+                continue;
+            }
+            let parse = |text: &str| {
+                let alone = clap::Arg::new("value").value_parser(flag.get_value_parser().clone());
+                clap::Command::new("test").arg(alone).try_get_matches_from(["test", text])
+            };
+            let with_unit = if name == "days" { "1d" } else { "1s" };
+            let explains = parse("soon").is_err_and(|error| error.to_string().contains("write it like"));
+            if !(says_time && explains && parse("1").is_ok() && parse(with_unit).is_ok()) {
+                wrong.push(format!("{} --{name}", command.get_name()));
+            }
+            checked += 1;
+        }
+    }
+    assert!(checked > 20 && wrong.is_empty(), "of {checked}: {wrong:?}");
 }
 
 struct Server(Child);

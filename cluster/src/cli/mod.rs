@@ -7,6 +7,7 @@ mod cert;
 mod console;
 mod demo;
 mod demo_web;
+mod help;
 mod init;
 mod logs;
 mod progress;
@@ -37,9 +38,12 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriter};
 
+pub use help::with_grouped_help;
 use request::send;
 pub use status::health_of;
 use target::DataArgs;
+
+const HELP_COLUMNS_MAX: usize = 110;
 
 /// Run, operate and benchmark an Agora cluster: five customer-database nodes, five product-database nodes,
 /// four buyer frontends, four seller frontends and a financial service.
@@ -47,7 +51,7 @@ use target::DataArgs;
 /// On Ctrl-C, SIGTERM or SIGHUP, a command gracefully shuts down the processes it started. A second Ctrl-C
 /// kills them. A third exits immediately and may leave a temporary directory.
 #[derive(Debug, Parser)]
-#[command(name = "cluster", version, max_term_width = 110)]
+#[command(name = "cluster", version, max_term_width = HELP_COLUMNS_MAX)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -223,7 +227,7 @@ impl From<Database> for Role {
 
 /// Runs the command line of this program.
 pub fn run() -> ExitCode {
-    run_matches(&command().get_matches())
+    run_matches(&with_grouped_help(command()).get_matches())
 }
 
 /// The cluster commands, for a program that adds its own.
