@@ -9,9 +9,9 @@ use rand::seq::IndexedRandom;
 use super::function::Function;
 use super::shop::{Account, Profile, Shop, unique_name};
 
-/// A demo's sellers keep few items, in a separate category, because they vanish too fast for a person to buy.
+/// A demo's sellers keep few items, and never stock them. The shop shows the newest items in stock first, and these
+/// have no picture and vanish too fast for a person to buy.
 const DEMO_ITEMS_MAX: usize = 3;
-const DEMO_CATEGORY: u32 = 900;
 const CATEGORIES: u32 = 10;
 const WORDS: [&str; 8] = ["lamp", "desk", "tea", "book", "chair", "cup", "pen", "clock"];
 
@@ -41,6 +41,7 @@ impl Seller {
             Function::AddItem if self.profile == Profile::Demo && self.items.len() >= DEMO_ITEMS_MAX => {
                 Function::RemoveItem
             }
+            Function::UpdateUnits if self.profile == Profile::Demo => Function::ChangePrice,
             wanted => wanted,
         }
     }
@@ -92,14 +93,30 @@ fn new_item(profile: Profile, random: &mut StdRng) -> NewItem {
     };
     match profile {
         Profile::Benchmark => item,
-        Profile::Demo => {
-            let name = format!("Flash sale {}", random.random_range(1..10_000));
-            // Out of stock at first, so that these do not push the goods with pictures off the first page.
-            NewItem { name, category: DEMO_CATEGORY, keywords: Vec::new(), quantity: 0, ..item }
-        }
+        Profile::Demo => NewItem { name: "Sample, not for sale".into(), quantity: 0, ..item },
     }
 }
 
 fn price(random: &mut StdRng) -> Cents {
     Cents(random.random_range(100..100_000))
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_clients::ClientOptions;
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn only_a_benchmarks_sellers_put_items_in_stock() {
+        for (profile, stocks) in [(Profile::Demo, false), (Profile::Benchmark, true)] {
+            let client = SellerClient::new(vec!["127.0.0.1:1".to_owned()], ClientOptions::default()).unwrap();
+            client.set_token(Some("token".into()));
+            let account = Account { client, username: Some("mina".into()) };
+            let seller = Seller { account, profile, items: vec!["1-1".parse().unwrap()] };
+            assert_eq!(seller.substitute(Function::UpdateUnits) == Function::UpdateUnits, stocks);
+            assert_eq!(new_item(profile, &mut StdRng::seed_from_u64(0)).quantity > 0, stocks);
+        }
+    }
 }
