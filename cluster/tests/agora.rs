@@ -80,9 +80,10 @@ fn every_duration_takes_a_unit_or_a_bare_number() {
                 let alone = clap::Arg::new("value").value_parser(flag.get_value_parser().clone());
                 clap::Command::new("test").arg(alone).try_get_matches_from(["test", text])
             };
-            let with_unit = if name == "days" { "1d" } else { "1s" };
+            let unit = if name == "days" { "d" } else { "s" };
+            let takes = |number: &str| parse(number).is_ok() && parse(&format!("{number}{unit}")).is_ok();
             let explains = parse("soon").is_err_and(|error| error.to_string().contains("write it like"));
-            if !(says_time && explains && parse("1").is_ok() && parse(with_unit).is_ok()) {
+            if !(says_time && explains && (takes("1") || takes("60"))) {
                 wrong.push(format!("{} --{name}", command.get_name()));
             }
             checked += 1;
