@@ -17,12 +17,22 @@
 //! 3. All processes were killed right after one more purchase and cancellation, so that the nodes need their WALs.
 //! 4. The release then ran on a copy of the directories, for the reads, the exports and the backup.
 //!
-//! They were packed with `tar --sparse`, because each history store preallocates 64 MiB. The recorded keys do not
-//! expire as the archives age, because downtime counts for at most 15 minutes.
+//! Those of d048094 were made in the same steps, by its test build. A second seller, noor, has a feed of her own.
+//! Items are edited and removed after their sale, so that only the lines have the details they were bought with.
+//! - A purchase between the backup and the restore left a cursor that has expired.
+//! - Every node scrubbed before the second round, which put the shop's identity into the checkpoints too.
+//! - `old/` has copies of two nodes from before that scrub. Their peers have seen later stamps of them.
+//! - `shop.jsonl` has the shop's id, and the cursor at the end of mina's feed.
+//!
+//! They were packed with `tar --sparse`, because each history store preallocates 64 MiB. The recorded keys, events
+//! and JWT keys do not expire as the archives age, because downtime counts for at most 15 minutes. The nodes of
+//! d048094 start with a scrub once theirs is overdue.
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
+use agora_clients::model::{EventKind, EventStart};
 use agora_clients::{BuyerClient, SellerClient};
 use agora_cluster::StartOptions;
 use agora_machine::CLUSTER_VERSION;
@@ -30,12 +40,18 @@ use agora_process::{ClusterFile, LogStore};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::{Launcher, done, processes, small_cluster_of, until, until_replicas_agree, write};
-use crate::market::{card, log_in};
+use crate::common::{
+    Background, Launcher, answered, command_in, done, processes, small_cluster_of, until,
+    until_replicas_agree, write,
+};
+use crate::market::{card, log_in, set_clocks};
+
+const WALS: [(&str, LogStore); 2] = [("files", LogStore::Files), ("sled", LogStore::Sled)];
 
 struct Release {
     commit: &'static str,
     has_replicated_ledger: bool,
+    has_identity_and_events: bool,
     /// The tables that it could export.
     tables: &'static [&'static str],
 }
@@ -43,13 +59,24 @@ struct Release {
 const RELEASE_97B8A18: Release = Release {
     commit: "97b8a18",
     has_replicated_ledger: false,
+    has_identity_and_events: false,
     tables: &["accounts", "items", "purchases", "charges"],
 };
 const RELEASE_DCEEEBC: Release = Release {
     commit: "dceeebc",
     has_replicated_ledger: true,
+    has_identity_and_events: false,
     tables: &["accounts", "items", "purchases", "charges", "refunds"],
 };
+const RELEASE_D048094: Release =
+    Release { commit: "d048094", has_identity_and_events: true, ..RELEASE_DCEEEBC };
+
+/// What the cluster starts from.
+#[derive(Clone, Copy)]
+enum Origin {
+    Directories,
+    Backup,
+}
 
 impl Release {
     fn unpack(&self, log: &str) -> TempDir {
@@ -76,6 +103,10 @@ fn parse(lines: &str) -> Vec<Value> {
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
+fn recorded(fixture: &Path, name: &str) -> Vec<Value> {
+    parse(&std::fs::read_to_string(fixture.join(format!("{name}.jsonl"))).unwrap())
+}
+
 /// Equal, except that objects may have gained fields.
 fn extends(new: &Value, old: &Value) -> bool {
     match (new, old) {
@@ -89,15 +120,30 @@ fn extends(new: &Value, old: &Value) -> bool {
     }
 }
 
-async fn replay(call: &Value, frontend: &str, token: &str) {
+async fn send(call: &Value, frontend: &str, token: &str) -> (u16, Value) {
     let [method, path] = ["method", "path"].map(|field| call[field].as_str().unwrap());
     let mut request = reqwest::Client::new().request(method.parse().unwrap(), format!("{frontend}{path}"));
     if let Some(key) = call["key"].as_str() {
         request = request.header("Idempotency-Key", key).json(&call["body"]);
     }
-    let response = request.bearer_auth(token).send().await.unwrap();
-    let (status, body) = (response.status().as_u16(), response.json().await.unwrap());
-    assert!(call["status"] == status && extends(&body, &call["response"]), "{status} {body} for {call}");
+    let response = answered(request.bearer_auth(token)).await;
+    (response.status().as_u16(), response.json().await.unwrap())
+}
+
+async fn replay(calls: &[Value], file: &ClusterFile) {
+    for user in ["mina", "noor", "ada"] {
+        let mut calls = calls.iter().filter(|call| call["user"] == user).peekable();
+        let (frontends, token) = match (user, calls.peek()) {
+            (_, None) => continue,
+            ("ada", _) => (&file.buyer, BuyerClient::token(&log_in(&file.buyer, user).await)),
+            _ => (&file.seller, SellerClient::token(&log_in(&file.seller, user).await)),
+        };
+        for call in calls {
+            let (status, body) = send(call, &file.url(frontends[0].address), token.as_ref().unwrap()).await;
+            let is_same = call["status"] == status && extends(&body, &call["response"]);
+            assert!(is_same, "{status} {body} for {call}");
+        }
+    }
 }
 
 /// A refund needs the release's records in all three groups: the order, the item and the charge.
@@ -105,13 +151,26 @@ async fn refund_old_sale(frontend: &str, token: &str, lines: &[Value]) {
     // The exports of 97b8a18 have no status, and all of its lines are paid.
     let line = lines.iter().find(|line| line["status"].is_null() || line["status"] == "paid").unwrap();
     let [purchase, item] = ["purchase_id", "item_id"].map(|field| line[field].as_str().unwrap());
-    let request = reqwest::Client::new().post(format!("{frontend}/v1/sales/{purchase}/{item}/refund"));
-    let response = request.json(&json!({ "restock": true })).bearer_auth(token).send().await.unwrap();
-    let (status, body) = (response.status(), response.text().await.unwrap());
-    assert!(status.is_success(), "{status} {body} for {line}");
+    let path = format!("/v1/sales/{purchase}/{item}/refund");
+    let call = json!({ "method": "POST", "path": path, "key": "new-refund", "body": { "restock": true } });
+    let (status, body) = send(&call, frontend, token).await;
+    assert_eq!(status, 200, "{body} for {line}");
 }
 
-async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &Path) {
+/// Waits until all three stores serve one shop, and returns its id.
+fn shop_id(file: &ClusterFile) -> Value {
+    let mut shops = Vec::new();
+    until("all three stores have one identity", || {
+        let nodes = processes(&file.data)
+            .into_iter()
+            .filter(|node| node["role"] != "buyer" && node["role"] != "seller");
+        shops = nodes.map(|node| node["shop"].clone()).collect();
+        shops.iter().all(|shop| shop.is_string() && *shop == shops[0])
+    });
+    shops.remove(0)
+}
+
+async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &Path, origin: Origin) {
     file.financial.approval_rate = 1.0;
     let _launcher = Launcher::up(&write(&file, fixture));
     // A ledger of one reports no version, so only the two databases are counted.
@@ -119,32 +178,28 @@ async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &P
         let nodes = processes(&file.data).into_iter().filter(|node| node["role"] != "financial");
         nodes.filter(|node| node["cluster_version"] == CLUSTER_VERSION).count() == 6
     });
-    until("all three stores have adopted one identity", || {
-        let nodes = processes(&file.data)
-            .into_iter()
-            .filter(|node| node["role"] != "buyer" && node["role"] != "seller");
-        let shops: Vec<_> = nodes.map(|node| node["shop"].clone()).collect();
-        shops.iter().all(|shop| shop.is_string() && *shop == shops[0])
-    });
-    let recorded =
-        |name: &str| parse(&std::fs::read_to_string(fixture.join(format!("{name}.jsonl"))).unwrap());
-    let seller: SellerClient = log_in(&file.seller, "mina").await;
-    let buyer: BuyerClient = log_in(&file.buyer, "ada").await;
-    for call in recorded("calls") {
-        let (frontends, token) = if call["user"] == "mina" {
-            (&file.seller, seller.token())
-        } else {
-            (&file.buyer, buyer.token())
-        };
-        replay(&call, &file.url(frontends[0].address), &token.unwrap()).await;
-    }
+    let shop = shop_id(&file);
+    replay(&recorded(fixture, "calls"), &file).await;
     for &table in release.tables {
         let rows = parse(&done(&["export", table, "--format", "jsonl"], &file.data)).into();
-        assert!(extends(&rows, &recorded(table).into()), "{table}: {rows}");
+        assert!(extends(&rows, &recorded(fixture, table).into()), "{table}: {rows}");
     }
-    buyer.purchase(&card()).await.unwrap();
+    let buyer: BuyerClient = log_in(&file.buyer, "ada").await;
+    let purchase = buyer.purchase(&card()).await.unwrap().purchase_id;
+    let seller: SellerClient = log_in(&file.seller, "mina").await;
     let frontend = file.url(file.seller[0].address);
-    refund_old_sale(&frontend, &seller.token().unwrap(), &recorded("purchases")).await;
+    refund_old_sale(&frontend, &seller.token().unwrap(), &recorded(fixture, "purchases")).await;
+    if release.has_identity_and_events {
+        let before = recorded(fixture, "shop").remove(0);
+        match origin {
+            Origin::Directories => assert_eq!(shop, before["id"]),
+            Origin::Backup => assert_ne!(shop, before["id"]),
+        }
+        let cursor = EventStart::After(before["cursor"].as_str().unwrap().into());
+        let events = seller.events(&cursor, None, Duration::ZERO).await.unwrap().events;
+        let events = Vec::from_iter(events.iter().map(|event| (event.kind, event.purchase_id == purchase)));
+        assert_eq!(events, [(EventKind::Paid, true), (EventKind::Refunded, false)]);
+    }
     done(&["audit"], &file.data);
     until_replicas_agree("customer", 3, &file.data);
     until_replicas_agree("product", 3, &file.data);
@@ -154,11 +209,11 @@ async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &P
 }
 
 async fn directories_open_whole(release: &Release) {
-    for (log, store) in [("files", LogStore::Files), ("sled", LogStore::Sled)] {
+    for (log, store) in WALS {
         let fixture = release.unpack(log);
         let mut file = release.cluster(&fixture.path().join("data"));
         file.log.product = store;
-        serves_everything(release, file, fixture.path()).await;
+        serves_everything(release, file, fixture.path(), Origin::Directories).await;
     }
 }
 
@@ -167,7 +222,7 @@ async fn backup_restores_whole(release: &Release) {
     let file = release.cluster(&fixture.path().join("restored"));
     let (backup, config) = (fixture.path().join("shop.bak"), write(&file, fixture.path()));
     done(&["restore", backup.to_str().unwrap(), "--config", config.to_str().unwrap()], &file.data);
-    serves_everything(release, file, fixture.path()).await;
+    serves_everything(release, file, fixture.path(), Origin::Backup).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,4 +243,62 @@ async fn node_directories_and_ledger_of_dceeebc_open_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_dceeebc_restores_whole() {
     backup_restores_whole(&RELEASE_DCEEEBC).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_directories_of_d048094_open_whole_as_the_same_shop() {
+    directories_open_whole(&RELEASE_D048094).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_d048094_restores_whole_as_a_new_shop() {
+    backup_restores_whole(&RELEASE_D048094).await;
+}
+
+/// A node starts afresh if it can't read its stamps, so only the alarm shows that they were read.
+#[test]
+fn stamps_of_d048094_expose_an_old_copy() {
+    for (log, store) in WALS {
+        let fixture = RELEASE_D048094.unpack(log);
+        let root = fixture.path();
+        let mut file = RELEASE_D048094.cluster(&root.join("data"));
+        file.log.product = store;
+        write(&file, root);
+        let copies = ["customer-3", "product-3"];
+        for name in copies {
+            std::fs::remove_dir_all(file.data_of(name)).unwrap();
+            std::fs::rename(root.join("old").join(name), file.data_of(name)).unwrap();
+        }
+        let _nodes = ["customer-1", "customer-3", "product-1", "product-3"].map(|name| {
+            Background(command_in(root, &format!("serve {name} --config small.toml")).spawn().unwrap())
+        });
+        until("the copies, and only they, have the alarm", || {
+            let output = command_in(root, "status --json --config small.toml").output().unwrap();
+            let status: Value = serde_json::from_slice(&output.stdout).unwrap();
+            let nodes = status["processes"].as_array().unwrap().iter();
+            nodes.filter(|node| node["alarms"][0]["kind"] == "damaged").map(|node| &node["name"]).eq(&copies)
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn node_directories_of_d048094_open_whole_after_a_year_and_a_scrub() {
+    if !agora_sabotage::ARMED {
+        return crate::skip::skip("setting clocks needs the feature `sabotage`");
+    }
+    let fixture = RELEASE_D048094.unpack("sled");
+    let file = RELEASE_D048094.cluster(&fixture.path().join("data"));
+    set_clocks(&file, 365 * 86_400_000);
+    let scrubs_due = || {
+        let nodes = file.customer.iter().chain(&file.product);
+        Vec::from_iter(nodes.map(|node| std::fs::read(file.data_of(&node.name).join("scrub-due")).unwrap()))
+    };
+    let overdue = scrubs_due();
+    let mut launcher = Launcher::up(&write(&file, fixture.path()));
+    until("every node has scrubbed", || {
+        scrubs_due().iter().zip(&overdue).all(|(due, overdue)| due != overdue)
+    });
+    launcher.crash();
+    serves_everything(&RELEASE_D048094, file, fixture.path(), Origin::Directories).await;
 }
