@@ -11,7 +11,9 @@ use agora_process::{ClusterFile, LogStore};
 use agora_storage::{Directory, Identity};
 use tokio_util::sync::CancellationToken;
 
-use crate::common::{Launcher, done, restart, small_cluster_of, until, until_replicas_agree, write};
+use crate::common::{
+    Launcher, cluster, done, restart, small_cluster_of, text, until, until_replicas_agree, write,
+};
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
 
 /// When the fixtures were written.
@@ -99,7 +101,9 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     }));
     let assert_progress = || {
         let before = rounds.load(Ordering::Relaxed);
-        until("20 more rounds", || load.is_finished() || rounds.load(Ordering::Relaxed) > before + 20);
+        for round in before..=before + 20 {
+            until("another round", || load.is_finished() || rounds.load(Ordering::Relaxed) > round);
+        }
     };
 
     file.log.max_cluster_version = None;
@@ -110,7 +114,7 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     }
     for last in ["customer-3", "product-3"] {
         let held = format!("version {old_version} (upgrade waits for {last})");
-        until(&held, || done(&["status"], &file.data).contains(&held));
+        until(&held, || text(&cluster(&["status"], &file.data).stdout).contains(&held));
         restart(last, &file.data);
     }
     until_version(&file, CLUSTER_VERSION);
