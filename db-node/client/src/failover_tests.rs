@@ -179,7 +179,7 @@ fn first(times: usize, act: Act) -> Script {
 
 /// Disables retries on timeout, so that call counts are exact.
 fn without_hedging() -> Options {
-    Options { attempt_timeout: TEST_TIMEOUT, ..Options::default() }
+    Options { attempt_timeout: AN_HOUR, ..Options::default() }
 }
 
 fn test_deadline() -> Instant {
@@ -498,15 +498,13 @@ async fn a_frozen_node_is_left_before_the_attempt_times_out() {
 #[tokio::test]
 async fn a_stalled_stream_is_replaced_even_if_its_connection_answers_pings() {
     let group = Group::start(vec![first(1, Act::Freeze)], "").await;
-    let database = group.database::<Customer>(Options::default());
-    database.execute(&customer::Command::default(), Instant::now() + TEST_TIMEOUT / 3).await.unwrap();
+    execute(&group.database(Options::default())).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_slow_reply_arrives_although_its_stream_was_replaced() {
     let group = Group::start(vec![always(Act::Trickle(Duration::from_secs(2)))], "").await;
-    let database = group.database::<Customer>(Options::default());
-    database.execute(&customer::Command::default(), Instant::now() + TEST_TIMEOUT / 3).await.unwrap();
+    execute(&group.database(Options::default())).await.unwrap();
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::{Counters, INDEX_BUILT, NEEDS_INDEX, add, number};
+use crate::support::{Counters, INDEX_BUILT, NEEDS_INDEX, TIMEOUT, add, number};
 use agora_group::{Failure, MachineKind, Query, Replica, ReplicaError};
 use agora_machine::{Record, StateMachine, Timestamp};
 use agora_storage::{Compaction, Directory, Identity, StateStore};
@@ -186,7 +186,7 @@ fn an_early_load_error_does_not_deadlock_the_reader() {
     foreign.install(b"p1").unwrap();
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || sender.send(Replica::open(MachineKind::of::<Counters>(), store).map(drop)));
-    let opened = receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+    let opened = receiver.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(opened, Err(ReplicaError::Corrupt(_))), "{opened:?}");
 }
 

@@ -18,9 +18,11 @@ use crate::fatal::Fatal;
 use crate::faults::LinkFaults;
 use crate::handshake::Members;
 use crate::membership::{SharedView, View};
+use crate::support::TIMEOUT;
 
 const ME: MemberId = MemberId(1);
 const INCARNATION: Incarnation = Incarnation(4);
+const DISKS: [DiskId; 3] = [DiskId(1), DiskId(2), DiskId(3)];
 
 struct Harness {
     events: mpsc::Sender<Event>,
@@ -31,8 +33,8 @@ struct Harness {
 }
 
 impl Harness {
-    /// The member considers itself cut off after `first_contact`.
-    fn start(first_contact: Duration) -> Harness {
+    /// No timeout makes the member suspect its peers.
+    fn start() -> Harness {
         let nowhere = agora_net::HostPort::from(([127, 0, 0, 1], 9));
         let location = Location { address: nowhere, moves: 0 };
         let address_book = AddressBook::new(ME, [(ME, location)].into()).unwrap();
@@ -52,7 +54,7 @@ impl Harness {
         };
         let stop = CancellationToken::new();
         let (events_in, events) = mpsc::channel(16);
-        let timing = peer::Timing { failure_timeout: Some(first_contact), ..peer::Timing::default() };
+        let timing = peer::Timing { failure_timeout: Some(10 * TIMEOUT), ..peer::Timing::default() };
         let links = Links::new(handshake, Arc::new(Tcp(Default::default())), timing, stop.clone());
         let (commands_in, commands) = mpsc::channel(64);
         let (queries_in, queries) = mpsc::channel(64);
@@ -107,6 +109,19 @@ impl Harness {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 
+    /// Delivers a peer's first heartbeat, and then breaks its connection.
+    async fn lose(&self, peer: MemberId) {
+        let (now, mut outputs) = (Clock::start().now(), Vec::new());
+        let mut member = Member::new(Config::new(peer, 3), Durable::founded(peer, &DISKS), now);
+        member.step(now, Input::Tick, &mut outputs);
+        for output in outputs {
+            if let Output::SendAll { message, .. } = output {
+                assert!(self.events.send(Event::Received { from: peer, message }).await.is_ok());
+            }
+        }
+        assert!(self.events.send(Event::PeerLost(peer)).await.is_ok());
+    }
+
     /// Reports a snapshot that covers this member's requests up to `local_seq`.
     async fn installed(&self, local_seq: u64) {
         let mut base = bootstrapped().base;
@@ -118,8 +133,7 @@ impl Harness {
 }
 
 fn bootstrapped() -> Durable {
-    let disks = [1, 2, 3].map(DiskId);
-    Durable { incarnation: INCARNATION, ..Durable::founded(ME, &disks) }
+    Durable { incarnation: INCARNATION, ..Durable::founded(ME, &DISKS) }
 }
 
 impl Drop for Harness {
@@ -134,7 +148,7 @@ fn is_unknown(answer: &Result<Result<Bytes, Failure>, oneshot::error::RecvError>
 
 #[tokio::test]
 async fn a_snapshot_fails_the_requests_it_covers_and_frees_the_window() {
-    let harness = Harness::start(Duration::from_secs(3600));
+    let harness = Harness::start();
     let mut answers = harness.requests(Pacing::WINDOW_MIN).await;
     let mut next = harness.command();
     harness.installed(Pacing::WINDOW_MIN as u64 - 1).await;
@@ -154,7 +168,7 @@ async fn a_snapshot_fails_the_requests_it_covers_and_frees_the_window() {
 
 #[tokio::test]
 async fn a_stalled_member_rejects_commands_when_its_window_is_full() {
-    let harness = Harness::start(Duration::from_secs(3600));
+    let harness = Harness::start();
     let mut in_flight = harness.requests(Pacing::WINDOW_MIN).await;
     let next = harness.command();
     assert!(matches!(next.await, Ok(Err(Failure::Unavailable(_)))));
@@ -163,13 +177,15 @@ async fn a_stalled_member_rejects_commands_when_its_window_is_full() {
 
 #[tokio::test]
 async fn a_partitioned_member_rejects_queued_commands_and_releases_those_in_flight() {
-    let harness = Harness::start(Duration::from_millis(700));
+    let harness = Harness::start();
     let in_flight = harness.requests(Pacing::WINDOW_MIN).await;
     let next = harness.command();
-    // Resolves after `first_contact`, when the member learns that it is cut off.
+    for peer in [0, 2] {
+        harness.lose(MemberId(peer)).await;
+    }
     assert!(matches!(next.await, Ok(Err(Failure::Unavailable(_)))));
     for answer in in_flight {
-        let answer = tokio::time::timeout(Duration::from_secs(30), answer).await.expect("no answer");
+        let answer = tokio::time::timeout(TIMEOUT, answer).await.expect("no answer");
         assert!(is_unknown(&answer), "{answer:?}");
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use agora_broadcast::Bounds;
 use agora_group::broadcast::{self, BroadcastOptions, LinkFaults, Running};
-use agora_group::{Failure, GroupHandle, MachineKind, PeerOptions};
+use agora_group::{Failure, GroupHandle, MachineKind, PeerOptions, Timing};
 use agora_process::FreePorts;
 use agora_storage::{Directory, Identity};
 use bytes::Bytes;
@@ -20,10 +20,8 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
 use crate::relay::{Network, Relay};
-use crate::support::{Counters, add, number};
+use crate::support::{Counters, TIMEOUT, add, number};
 
-/// Long, because on a stalling machine a member may be excluded repeatedly, for up to 30 s each time.
-pub const TIMEOUT: Duration = Duration::from_secs(180);
 /// Enough for all members and their moves.
 const PORTS: u16 = 20;
 
@@ -38,6 +36,7 @@ pub struct Group {
     pub network: Network,
     /// The state machine of members started from now on.
     pub kind: MachineKind,
+    timing: Timing,
     /// Reserves the ports of stopped and moved members too.
     ports: FreePorts,
     root: TempDir,
@@ -91,21 +90,16 @@ impl Drop for OldInstance {
     }
 }
 
-/// The final outcome of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// Applied, with this response.
-    Done(u64),
-    /// It may have been applied, or may yet.
-    Unknown,
-}
-
 impl Group {
     pub async fn start(members: usize) -> Group {
         Group::start_with(members, LinkFaults::default(), Bounds::default()).await
     }
 
     pub async fn start_with(members: usize, faults: LinkFaults, bounds: Bounds) -> Group {
+        Group::start_timed(members, faults, bounds, Timing::default()).await
+    }
+
+    pub async fn start_timed(members: usize, faults: LinkFaults, bounds: Bounds, timing: Timing) -> Group {
         let mut ports = FreePorts::claim(PORTS).unwrap();
         let addresses = ports.by_ref().take(members).enumerate();
         let names: Vec<(String, SocketAddr)> =
@@ -125,6 +119,7 @@ impl Group {
             bounds,
             network: Network::default(),
             kind,
+            timing,
             ports,
             root,
             nodes,
@@ -178,8 +173,8 @@ impl Group {
             faults: self.faults.clone(),
             bounds: self.bounds.clone(),
         };
-        let (handle, service, running) =
-            broadcast::start_with_ids(self.kind, options, &ids, PeerOptions::default()).unwrap();
+        let peers = PeerOptions { timing: self.timing, ..PeerOptions::default() };
+        let (handle, service, running) = broadcast::start_with_ids(self.kind, options, &ids, peers).unwrap();
         let mut routes = Routes::builder();
         service.add_to(&mut routes);
         let close = CancellationToken::new();
@@ -283,8 +278,8 @@ impl Group {
         self.nodes.iter().enumerate().filter_map(running).collect::<Vec<_>>().into_iter()
     }
 
-    pub async fn add(&self, index: usize, name: &str, amount: u64) -> Outcome {
-        execute(&self.handle(index), add(name, amount)).await
+    pub async fn add(&self, index: usize, name: &str, amount: u64) -> u64 {
+        add_once(&self.handle(index), name, amount).await
     }
 
     pub async fn value(&self, index: usize, name: &str) -> u64 {
@@ -317,13 +312,19 @@ impl Group {
     }
 }
 
-/// Executes a command, and retries failures that had no effect.
-pub async fn execute(handle: &GroupHandle, command: Bytes) -> Outcome {
+/// Adds to a counter exactly once, and returns its new value.
+///
+/// A member that hears no quorum for a moment releases its callers with an unknown outcome. Their requests stay in
+/// flight, and are delivered before that member's later ones. So adding zero next waits for the outcome.
+pub async fn add_once(handle: &GroupHandle, name: &str, mut amount: u64) -> u64 {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match handle.execute(command.clone()).await {
-            Ok(response) => return Outcome::Done(number(&response)),
-            Err(Failure::OutcomeUnknown(_)) => return Outcome::Unknown,
+        match handle.execute(add(name, amount)).await {
+            Ok(response) => return number(&response),
+            Err(Failure::OutcomeUnknown(why)) => {
+                assert!(Instant::now() < deadline, "{why}");
+                amount = 0;
+            }
             Err(Failure::Malformed(why)) => panic!("malformed: {why}"),
             Err(failure) => assert!(Instant::now() < deadline, "{failure}"),
         }

@@ -3,51 +3,38 @@
 use std::time::Duration;
 
 use agora_broadcast::Bounds;
-use agora_group::Failure;
 use agora_group::broadcast::LinkFaults;
+use agora_group::{Failure, GroupStatus, Protocol, Timing};
 use bytes::Bytes;
 
-use super::group::{Group, Outcome, TIMEOUT, execute, query, value};
-use crate::support::{BUG, LOCAL_NOW, add, is_now};
+use super::group::{Group, add_once, query, value};
+use crate::support::{BUG, LOCAL_NOW, TIMEOUT, add, is_now};
 
 /// Runs clients that increment a shared counter, and check each write by a read on another member. Returns
-/// the counts of acknowledged and unknown outcomes.
-async fn busy_clients(group: &Group, clients: usize, rounds: u64) -> (u64, u64) {
+/// the number of writes.
+async fn busy_clients(group: &Group, clients: usize, rounds: u64) -> u64 {
     let members: Vec<_> = group.running().map(|index| group.handle(index)).collect();
     let client = |client: usize| {
         let (here, there) =
             (members[client % members.len()].clone(), members[(client + 1) % members.len()].clone());
         tokio::spawn(async move {
-            let (mut done, mut unknown) = (0, 0);
             for _ in 0..rounds {
-                match execute(&here, add("shared", 1)).await {
-                    Outcome::Done(after) => {
-                        done += 1;
-                        assert!(
-                            value(&there, "shared").await >= after,
-                            "a read missed what was acknowledged before"
-                        );
-                    }
-                    Outcome::Unknown => unknown += 1,
-                }
+                let after = add_once(&here, "shared", 1).await;
+                assert!(value(&there, "shared").await >= after, "a read missed what was acknowledged before");
             }
-            (done, unknown)
         })
     };
-    let (mut done, mut unknown) = (0, 0);
     for client in (0..clients).map(client).collect::<Vec<_>>() {
-        let of_one = client.await.unwrap();
-        (done, unknown) = (done + of_one.0, unknown + of_one.1);
+        client.await.unwrap();
     }
-    (done, unknown)
+    clients as u64 * rounds
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_through_any_member_are_applied_once_and_seen_by_all() {
     for members in [1, 3, 5] {
         let group = Group::start(members).await;
-        let (done, unknown) = busy_clients(&group, 12, 20).await;
-        assert_eq!((done, unknown), (240, 0));
+        busy_clients(&group, 12, 20).await;
         for index in 0..members {
             assert_eq!(group.value(index, "shared").await, 240);
         }
@@ -64,7 +51,7 @@ async fn malformed_calls_are_rejected_without_effect() {
     let malformed = |result| matches!(result, Err(Failure::Malformed(_)));
     assert!(malformed(group.handle(0).execute(Bytes::from_static(b"\xff")).await));
     assert!(malformed(query(&group.handle(1), Bytes::from_static(b"\xff")).await));
-    assert_eq!(group.add(2, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(2, "a", 1).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,8 +70,7 @@ async fn the_group_tolerates_loss_duplication_and_delay() {
     println!("AGORA_SEED={seed}");
     let faults = LinkFaults { loss: 0.2, duplication: 0.1, delay_max: Duration::from_millis(3), seed };
     let group = Group::start_with(5, faults, Bounds::default()).await;
-    let (done, unknown) = busy_clients(&group, 10, 10).await;
-    assert_eq!((done, unknown), (100, 0));
+    busy_clients(&group, 10, 10).await;
     assert_eq!(group.value(4, "shared").await, 100);
     group.agree().await;
 }
@@ -94,9 +80,7 @@ async fn acknowledged_writes_survive_a_full_restart() {
     let mut group = Group::start(5).await;
     let mut acknowledged = 0;
     for _ in 0..3 {
-        let (done, unknown) = busy_clients(&group, 10, 10).await;
-        assert_eq!(unknown, 0);
-        acknowledged += done;
+        acknowledged += busy_clients(&group, 10, 10).await;
         for index in 0..5 {
             group.stop(index).await;
         }
@@ -111,13 +95,12 @@ async fn acknowledged_writes_survive_a_full_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn any_minority_can_stop_and_catch_up() {
     let mut group = Group::start(5).await;
-    let (mut sum, _) = busy_clients(&group, 10, 5).await;
+    let mut sum = busy_clients(&group, 10, 5).await;
     for pair in [[0, 1], [2, 3], [4, 0]] {
         for index in pair {
             group.stop(index).await;
         }
-        let (done, _) = busy_clients(&group, 9, 5).await;
-        sum += done;
+        sum += busy_clients(&group, 9, 5).await;
         for index in pair {
             group.restart(index).await;
         }
@@ -129,9 +112,24 @@ async fn any_minority_can_stop_and_catch_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_excluded_for_its_closed_connections_without_any_timeout() {
+    let timing = Timing { failure_timeout: Some(10 * TIMEOUT), ..Timing::default() };
+    let mut group = Group::start_timed(3, LinkFaults::default(), Bounds::default(), timing).await;
+    // All have heard the bootstrap initiator. A member that was never heard is suspected only after the timeout.
+    let has_initiator = |status: &GroupStatus| match &status.protocol {
+        Some(Protocol::Broadcast { roster, .. }) => roster.contains(&0),
+        _ => false,
+    };
+    group.until(1, "in a roster with the initiator", has_initiator).await;
+    group.stop(0).await;
+    group.until(1, "rid of the initiator", |status| !has_initiator(status)).await;
+    assert_eq!(group.add(1, "a", 1).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_a_quorum_is_unavailable() {
     let mut group = Group::start(3).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     group.stop(1).await;
     group.stop(2).await;
     group.until(0, "cut off", |status| status.not_ready_because.is_some()).await;
@@ -145,7 +143,7 @@ async fn a_member_without_a_quorum_is_unavailable() {
 async fn a_member_behind_the_purged_log_gets_a_snapshot() {
     let bounds = Bounds { keep_log_slots: 20, keep_log_bytes: 4096, ..Bounds::default() };
     let mut group = Group::start_with(3, LinkFaults::default(), bounds).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     group.stop(2).await;
     let away_since = group.handle(0).status().applied;
     // Write until both peers have purged entries that the stopped member needs.
@@ -153,21 +151,21 @@ async fn a_member_behind_the_purged_log_gets_a_snapshot() {
     while (0..2).any(|index| group.handle(index).status().first <= away_since + 1) {
         for _ in 0..10 {
             sum += 1;
-            assert_eq!(group.add(1, "a", 1).await, Outcome::Done(sum));
+            assert_eq!(group.add(1, "a", 1).await, sum);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     group.restart(2).await;
     assert_eq!(group.value(2, "a").await, sum);
     group.agree().await;
-    assert_eq!(group.add(2, "a", 1).await, Outcome::Done(sum + 1));
+    assert_eq!(group.add(2, "a", 1).await, sum + 1);
 }
 
 /// The unit tests of `maintenance` check that only one member proposes it.
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_that_is_due_is_proposed() {
     let group = Group::start(3).await;
-    assert_eq!(group.add(1, "wants-maintenance", 2).await, Outcome::Done(2));
+    assert_eq!(group.add(1, "wants-maintenance", 2).await, 2);
     let maintained = async {
         while group.value(2, "maintained").await < 2 {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -181,7 +179,7 @@ async fn maintenance_that_is_due_is_proposed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_machine_panic_stops_the_node_and_ends_all_calls() {
     let mut group = Group::start(1).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     let callers = (0..30).map(|caller| {
         let handle = group.handle(0);
         tokio::spawn(async move {

@@ -7,7 +7,7 @@ use agora_group::broadcast::LinkFaults;
 use agora_group::{GroupStatus, Protocol};
 use agora_proto::alarm::Kind;
 
-use super::group::{Group, Outcome};
+use super::group::Group;
 
 /// The member's disk id, and those of the voters.
 fn disks(status: &GroupStatus) -> (String, Vec<Option<String>>) {
@@ -35,7 +35,7 @@ async fn a_wiped_member_rejoins_and_counts_in_quorums() {
         group.delete(lost);
         for _ in 0..10 {
             sum += 1;
-            assert_eq!(group.add(1, "a", 1).await, Outcome::Done(sum));
+            assert_eq!(group.add(1, "a", 1).await, sum);
         }
         group.restart(lost).await;
         until_it_serves(&group, lost).await;
@@ -45,8 +45,8 @@ async fn a_wiped_member_rejoins_and_counts_in_quorums() {
     // The quorum now needs both rejoined members.
     group.stop(1).await;
     group.stop(2).await;
-    assert_eq!(group.add(4, "a", 1).await, Outcome::Done(sum + 1));
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(sum + 2));
+    assert_eq!(group.add(4, "a", 1).await, sum + 1);
+    assert_eq!(group.add(0, "a", 1).await, sum + 2);
     group.restart(1).await;
     group.restart(2).await;
     group.agree().await;
@@ -61,13 +61,13 @@ async fn a_wiped_member_gets_a_snapshot_if_the_logs_are_purged() {
     let mut sum = 0;
     while [0, 2].iter().any(|index| group.handle(*index).status().first <= 1) {
         sum += 1;
-        assert_eq!(group.add(2, "a", 1).await, Outcome::Done(sum));
+        assert_eq!(group.add(2, "a", 1).await, sum);
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     group.restart(1).await;
     until_it_serves(&group, 1).await;
     group.stop(0).await;
-    assert_eq!(group.add(1, "a", 1).await, Outcome::Done(sum + 1));
+    assert_eq!(group.add(1, "a", 1).await, sum + 1);
     group.restart(0).await;
     group.agree().await;
 }
@@ -75,7 +75,7 @@ async fn a_wiped_member_gets_a_snapshot_if_the_logs_are_purged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn bootstrap_needs_all_members() {
     let mut group = Group::start(3).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     for index in 0..3 {
         group.stop(index).await;
     }
@@ -111,7 +111,7 @@ async fn the_log_is_kept_for_an_absent_member_until_a_purge_and_then_a_sound_don
     keeper.retention().set_budget(1 << 20);
     group.stop(2).await;
     for sum in 1..=20 {
-        assert_eq!(group.add(0, "a", 1).await, Outcome::Done(sum));
+        assert_eq!(group.add(0, "a", 1).await, sum);
     }
     group.until(1, "purged", |status| status.first > 10).await;
     assert_eq!(keeper.status().first, 1);

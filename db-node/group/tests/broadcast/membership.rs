@@ -8,8 +8,8 @@ use agora_group::raft::{Changed, SeatChange};
 use agora_group::{Failure, GroupStatus, Protocol};
 use tokio::time::sleep;
 
-use super::group::{Group, Outcome, TIMEOUT};
-use crate::support::add;
+use super::group::Group;
+use crate::support::{TIMEOUT, add};
 
 fn addition(group: &Group, seat: usize) -> SeatChange {
     let (name, address) = group.members[seat].clone();
@@ -77,7 +77,7 @@ async fn assert_members(group: &Group, at: usize, ids: &[usize]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_grows_from_one_and_its_quorum_follows() {
     let mut group = Group::start(1).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     for at in 0..4 {
         let id = group.start_new().await;
         group.until(id, "waiting to be added", says("has to be added first")).await;
@@ -86,14 +86,14 @@ async fn a_group_grows_from_one_and_its_quorum_follows() {
     assert_members(&group, 0, &[0, 1, 2, 3, 4]).await;
     group.stop(0).await;
     group.stop(1).await;
-    assert_eq!(group.add(4, "a", 1).await, Outcome::Done(2));
+    assert_eq!(group.add(4, "a", 1).await, 2);
     group.stop(2).await;
     group.until(3, "cut off", says("majority")).await;
     assert!(matches!(group.handle(3).execute(add("a", 1)).await, Err(Failure::Unavailable(_))));
     // Its file lists only itself.
     group.unlisted = [1, 2, 3, 4].into();
     group.restart(0).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(3));
+    assert_eq!(group.add(0, "a", 1).await, 3);
     assert_members(&group, 0, &[0, 1, 2, 3, 4]).await;
     group.agree().await;
 }
@@ -101,7 +101,7 @@ async fn a_group_grows_from_one_and_its_quorum_follows() {
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_members_find_out_and_their_ids_can_be_added_again() {
     let mut group = Group::start(5).await;
-    assert_eq!(group.add(4, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(4, "a", 1).await, 1);
     // One is dead and returns later, and the other removes itself.
     group.stop(3).await;
     complete(&group, 0, removal(&group, 3)).await;
@@ -115,7 +115,7 @@ async fn removed_members_find_out_and_their_ids_can_be_added_again() {
     assert_members(&group, 1, &[0, 1, 2]).await;
     assert_refused(request(&group, 1, removal(&group, 2)).await, "2 voters would be left");
     group.stop(2).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(2), "two of three are a quorum");
+    assert_eq!(group.add(0, "a", 1).await, 2, "two of three are a quorum");
     group.restart(2).await;
     // One with its old disk, and the other with an empty one.
     add_member(&group, 1, 3).await;
@@ -125,7 +125,7 @@ async fn removed_members_find_out_and_their_ids_can_be_added_again() {
     add_member(&group, 3, 4).await;
     group.stop(0).await;
     group.stop(1).await;
-    assert_eq!(group.add(4, "a", 1).await, Outcome::Done(3));
+    assert_eq!(group.add(4, "a", 1).await, 3);
     group.agree().await;
 }
 
@@ -143,7 +143,7 @@ async fn a_member_that_missed_the_changes_catches_up_from_members_that_its_file_
     let mut sum = 0;
     while [3, 4].iter().any(|id| group.handle(*id).status().first <= group.handle(3).members().since) {
         sum += 1;
-        assert_eq!(group.add(3, "a", 1).await, Outcome::Done(sum));
+        assert_eq!(group.add(3, "a", 1).await, sum);
         sleep(Duration::from_millis(5)).await;
     }
     group.unlisted = [3, 4].into();
@@ -162,7 +162,7 @@ async fn a_member_that_missed_the_changes_catches_up_from_members_that_its_file_
     group.unlisted = [1, 2].into();
     group.restart(3).await;
     group.restart(4).await;
-    assert_eq!(group.add(4, "a", 1).await, Outcome::Done(sum + 1));
+    assert_eq!(group.add(4, "a", 1).await, sum + 1);
     assert_members(&group, 4, &[0, 3, 4]).await;
 }
 
@@ -174,7 +174,7 @@ async fn empty_nodes_with_a_stale_file_join_the_group_that_dials_one_of_them() {
         add_member(&group, old, new).await;
         complete(&group, new, removal(&group, old)).await;
     }
-    assert_eq!(group.add(3, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(3, "a", 1).await, 1);
     let id = group.handle(3).members().group;
     for old in 0..3 {
         group.stop(old).await;
@@ -202,7 +202,7 @@ async fn empty_nodes_bootstrap_with_gaps_in_their_ids() {
     group.unlisted = [0, 2].into();
     group.restart(1).await;
     group.restart(3).await;
-    assert_eq!(group.add(3, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(3, "a", 1).await, 1);
     assert_members(&group, 1, &[1, 3]).await;
 }
 
@@ -223,7 +223,7 @@ async fn a_removal_is_refused_if_the_remaining_voters_have_no_quorum() {
     let mut group = Group::start(5).await;
     group.stop(3).await;
     group.stop(4).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     assert_refused(request(&group, 0, removal(&group, 1)).await, "of the 4 remaining voters, only");
     complete(&group, 0, removal(&group, 4)).await;
     assert_members(&group, 2, &[0, 1, 2, 3]).await;
@@ -252,18 +252,18 @@ async fn a_node_that_bootstrapped_from_a_stale_file_stops_serving_once_its_group
         let new = group.start_new().await;
         add_member(&group, 0, new).await;
     }
-    assert_eq!(group.add(1, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(1, "a", 1).await, 1);
     for index in 0..3 {
         group.stop(index).await;
     }
     group.delete(0);
     group.restart_with_members(0, &stale).await;
-    assert_eq!(group.add(0, "a", 7).await, Outcome::Done(7));
+    assert_eq!(group.add(0, "a", 7).await, 7);
     group.restart(1).await;
     group.restart(2).await;
     group.until(0, "known as a stray", says("another group has it as a member")).await;
     assert!(matches!(group.handle(0).query("a".into()).await, Err(Failure::Unavailable(_))));
-    assert_eq!(group.add(2, "a", 1).await, Outcome::Done(2));
+    assert_eq!(group.add(2, "a", 1).await, 2);
 
     group.stop(0).await;
     group.delete(0);

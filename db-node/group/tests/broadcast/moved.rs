@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use agora_group::{GroupStatus, Protocol};
 
-use super::group::{Group, Outcome, TIMEOUT};
+use super::group::Group;
+use crate::support::TIMEOUT;
 
 /// A member's address and move count in this status.
 fn location(status: &GroupStatus, member: usize) -> Option<(SocketAddr, u32)> {
@@ -34,7 +35,7 @@ async fn until_known(group: &Group, member: usize, by: &[usize]) {
 async fn write(group: &Group, at: &[usize], sum: &mut u64) {
     for index in at {
         *sum += 1;
-        assert_eq!(group.add(*index, "a", 1).await, Outcome::Done(*sum));
+        assert_eq!(group.add(*index, "a", 1).await, *sum);
     }
 }
 

@@ -3,7 +3,8 @@
 use agora_broadcast::Bounds;
 use futures::future::join_all;
 
-use super::group::{Group, Outcome};
+use super::group::Group;
+use crate::support::{TIMEOUT, add};
 
 const BEHIND: usize = 1;
 
@@ -30,7 +31,7 @@ async fn completes_the_quorum(mut group: Group, key: &str) -> usize {
     let before = group.network.carried();
     group.restart(BEHIND).await;
     group.until(BEHIND, "caught up", |status| status.applied >= group.handle(0).status().applied).await;
-    assert_eq!(group.add(0, "a", 1).await, Outcome::Done(1));
+    assert_eq!(group.add(0, "a", 1).await, 1);
     assert_eq!(group.value(BEHIND, key).await, 1);
     group.network.carried() - before
 }
@@ -71,12 +72,12 @@ async fn writes_continue_without_a_member_behind_a_black_hole_and_it_returns() {
     let trapped = group.handle(BEHIND);
     let writes = async {
         for count in 1..=30 {
-            let _never_arrives = trapped.execute(crate::support::add(&"y".repeat(2000), 1));
-            assert_eq!(group.add(0, &key, 1).await, Outcome::Done(count));
+            let _never_arrives = trapped.execute(add(&"y".repeat(2000), 1));
+            assert_eq!(group.add(0, &key, 1).await, count);
         }
         group.until(BEHIND, "out of service", |status| status.not_ready_because.is_some()).await;
     };
-    tokio::time::timeout(std::time::Duration::from_secs(30), writes).await.unwrap();
+    tokio::time::timeout(TIMEOUT, writes).await.unwrap();
     group.network.set_mtu(BEHIND, None).await;
     assert_eq!(group.value(BEHIND, &key).await, 30);
 }

@@ -2,7 +2,7 @@
 
 use agora_group::MachineKind;
 
-use super::group::{Group, Outcome};
+use super::group::Group;
 use crate::support::Counters;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,8 +32,6 @@ async fn a_newer_version_is_rejected_until_its_peers_upgrade_and_then_catches_up
     for member in 0..3 {
         assert_eq!(group.value(member, "a").await, counted, "member {member}");
     }
-    if let Outcome::Done(value) = group.add(2, "a", 1).await {
-        assert_eq!(value, counted + 2, "the new version applies");
-    }
+    assert_eq!(group.add(2, "a", 1).await, counted + 2, "the new version applies");
     group.agree().await;
 }

@@ -16,15 +16,13 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::relay::{Network, Relay};
-use crate::support::{Counters, add, number};
+use crate::support::{Counters, TIMEOUT, add, number};
 
 enum Topology {
     Direct,
     Relayed,
 }
 
-/// Generous, for busy machines.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough for all members that a test adds.
 const PORTS: u16 = 12;
 

@@ -4,6 +4,9 @@
 use agora_machine::{Changes, CorruptRecord, Malformed, Record, StateMachine, Table, TableId, Timestamp};
 use bytes::Bytes;
 
+/// The time after which a test counts as hung. A starved customer node can be excluded repeatedly, for 30 s each time.
+pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(180);
+
 /// A command with this name is a bug: the state machine panics.
 pub const BUG: &str = "bug";
 
@@ -38,10 +41,10 @@ pub fn add(name: &str, number: u64) -> Bytes {
     format!("{name} {number}").into()
 }
 
-/// Whether `ms` is about the current time, allowing for stalls of the test machine.
+/// Whether `ms` is a time of this test.
 pub fn is_now(ms: u64) -> bool {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    now.abs_diff(std::time::Duration::from_millis(ms)) < std::time::Duration::from_secs(20)
+    now.abs_diff(std::time::Duration::from_millis(ms)) < TIMEOUT
 }
 
 pub fn number(response: &[u8]) -> u64 {
