@@ -134,20 +134,26 @@ async fn a_client_with_a_name_of_its_own_keeps_its_route() {
     let (nodes, _) = start(1, 1, |_| {}).await;
     let (listener, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), nodes.file.customer[0].address);
     let route = vec![("tunnel".into(), listener.local_addr().unwrap())];
-    let tunnel = tokio::spawn(async move {
-        let mut open = tokio::task::JoinSet::new();
+    let mut open = tokio::task::JoinSet::new();
+    let tunnel = async {
         while let Ok((mut near, _)) = listener.accept().await {
             open.spawn(
                 async move { copy_bidirectional(&mut near, &mut TcpStream::connect(node).await?).await },
             );
         }
-    });
+    };
     let database = Database::connect(route, Options::default()).patient();
-    sleep(Duration::from_secs(3)).await;
-    create_buyer(&database, "ada").await;
-    tunnel.abort();
-    tunnel.await.unwrap_err();
-    sleep(Duration::from_millis(200)).await;
+    let write = async {
+        // Time to learn the node's own address.
+        sleep(Duration::from_secs(3)).await;
+        create_buyer(&database, "ada").await
+    };
+    tokio::select! {
+        () = tunnel => panic!("the tunnel has failed"),
+        _ = write => {}
+    }
+    drop(listener);
+    open.shutdown().await;
     let bypassed = database.any_purchase(Instant::now() + Duration::from_secs(1)).await;
     assert!(bypassed.is_err(), "it has dialed the node itself");
 }

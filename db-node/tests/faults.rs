@@ -72,34 +72,26 @@ fn count_logged(nodes: &Nodes, silent: &str) -> [usize; 2] {
     [count_logged("began an epoch"), count_logged("joined an epoch")]
 }
 
+/// `agora-group`'s tests show that closed connections are enough for this, without any timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_sequencer_is_detected_by_its_closed_connections() {
-    // No timeout can exclude a member sooner: a slot must stall this long, and silence must last longer.
-    const WITHOUT_CONNECTIONS: Duration = Duration::from_millis(500);
-    // A brief machine stall may delay a round or exclude another member first. So not every round must be
-    // fast, but with timeouts alone none would be.
-    const ENOUGH: usize = 2;
-    const ROUNDS: usize = 20;
+async fn a_killed_sequencer_is_excluded_and_the_reason_is_logged() {
     let (mut nodes, writers) = five(|_| {}).await;
-    let names = nodes.customers();
-    let (mut rounds, mut shown) = (Vec::new(), 0);
-    while shown < ENOUGH {
-        assert!(rounds.len() < ROUNDS, "time to exclusion, and whether its reason was logged: {rounds:?}");
+    let (names, until) = (nodes.customers(), deadline());
+    // An epoch change with another reason may drop the victim first.
+    loop {
         let owner = nodes.group(&names[0]).await.next_owner;
         let other = names.iter().find(|name| **name != owner).unwrap();
         let before = count_logged(&nodes, &owner);
-        let killed = Instant::now();
         nodes.kill(&owner);
         nodes.until_excluded(&owner, other).await;
-        let excluded_after = killed.elapsed();
         writers.wait_for_progress(PROGRESS_WRITES).await;
         rejoin(&mut nodes, &[&owner]).await;
         let after = count_logged(&nodes, &owner);
-        let is_logged = before[0] < after[0] && before[1] < after[1];
-        shown += usize::from(excluded_after < WITHOUT_CONNECTIONS && is_logged);
-        rounds.push((excluded_after, is_logged));
+        if before[0] < after[0] && before[1] < after[1] {
+            break;
+        }
+        assert!(Instant::now() < until, "no epoch names the silent sequencer as its reason");
     }
-    println!("time to exclusion, and whether its reason was logged: {rounds:?}");
     check(&nodes, writers).await;
 }
 
@@ -114,10 +106,12 @@ async fn a_coordinator_that_is_killed_in_the_middle_of_an_epoch_change_is_replac
     // Slow links make the epoch change long enough to interrupt.
     let (mut nodes, writers) = five(|file| file.links.delay_ms_max = 40).await;
     let mut hits = 0;
-    // A few rounds suffice, unless a busy machine keeps delaying the kill.
+    // The second kill races with the epoch change, so some rounds miss it.
     for round in 0..20 {
         let names = nodes.customers();
         let before: Vec<usize> = names.iter().map(|name| nodes.log(name).len()).collect();
+        // Killing a node outside the roster would start no epoch change.
+        nodes.until_all_in_roster(&names).await;
         let first = names[round % 5].clone();
         nodes.kill(&first);
         let until = deadline();

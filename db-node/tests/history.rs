@@ -186,16 +186,20 @@ async fn a_node_that_reads_corrupt_history_stops_serving_and_names_the_remedy() 
     until("history is flushed", async || history_files(&nodes, &name).len() >= 4).await;
     // Lets the last flush and its compaction end.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    corrupt_history(&nodes, &name);
     let soon = || Instant::now() + Duration::from_secs(1);
-    for buyer in 0..BUYERS {
-        match database.query(&list(buyer), soon()).await.map(|response| response.body) {
-            Ok(Some(Body::PurchasePage(page))) => assert_eq!(page.purchases.len(), 8),
-            Ok(other) => panic!("{other:?}"),
-            Err(_) => break,
+    // A compaction that ends later may replace the corrupt files, so this repeats.
+    until("it is marked", async || {
+        corrupt_history(&nodes, &name);
+        for buyer in 0..BUYERS {
+            match database.query(&list(buyer), soon()).await.map(|response| response.body) {
+                Ok(Some(Body::PurchasePage(page))) => assert_eq!(page.purchases.len(), 8),
+                Ok(other) => panic!("{other:?}"),
+                Err(_) => break,
+            }
         }
-    }
-    until("it is marked", async || is_unready(&nodes, &name, "is corrupt: ").await).await;
+        is_unready(&nodes, &name, "is corrupt: ").await
+    })
+    .await;
     assert!(is_unready(&nodes, &name, "agora recover customer-1 --into").await);
     assert!(
         database.query(&list(0), soon()).await.is_err() && nodes.file.data_of(&name).join("damaged").exists()
@@ -391,8 +395,9 @@ async fn a_nearly_full_disk_refuses_only_new_work_and_only_until_there_is_room()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn reads_that_stall_on_every_node_cause_no_election() {
-    const FAILURE_TIMEOUT_MS: u64 = 2_000;
-    const STALL: Duration = Duration::from_millis(3 * FAILURE_TIMEOUT_MS);
+    // No simulator can block a thread, so this needs real time. Only a process that is frozen this long can fail it.
+    const FAILURE_TIMEOUT_MS: u64 = 5_000;
+    const STALL: Duration = Duration::from_millis(FAILURE_TIMEOUT_MS * 3 / 2);
     if !agora_sabotage::ARMED {
         return crate::skip::skip("slowing a disk needs the feature `chaos/sabotage`");
     }

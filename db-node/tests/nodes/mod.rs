@@ -226,7 +226,7 @@ impl Nodes {
         Database::connect(Self::addresses(&self.file.product), Options::default()).patient()
     }
 
-    /// A node's status, if it answers in time.
+    /// A node's status, or `None` if it is down or refuses the call. It must not be paused.
     pub async fn status(&self, name: &str, checksum: bool) -> Option<StatusReply> {
         let (role, _) = self.members().into_iter().find(|(_, member)| member == name)?;
         let address = self.file.find(role, name).unwrap().1;
@@ -235,7 +235,7 @@ impl Nodes {
             let mut client = DatabaseClient::new(endpoint.connect().await.ok()?);
             Some(client.status(StatusRequest { checksum, checksum_at: 0 }).await.ok()?.into_inner())
         };
-        tokio::time::timeout(Duration::from_secs(5), request).await.ok()?
+        tokio::time::timeout(TIMEOUT, request).await.ok()?
     }
 
     /// Waits for a customer node's view of its group.
