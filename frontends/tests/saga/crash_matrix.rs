@@ -128,9 +128,12 @@ impl Market {
         for user in [&mut seller, &mut buyer] {
             user.api = user.api.over_new_connections();
         }
-        let logins = (0..sessions).map(|_| buyer.log_in());
-        let sessions = futures::future::join_all(logins).await;
-        Market { cluster, points, seller, sessions }
+        // One at a time, because logins that queue for their hashes may all time out.
+        let mut logins = Vec::new();
+        for _ in 0..sessions {
+            logins.push(buyer.log_in().await);
+        }
+        Market { cluster, points, seller, sessions: logins }
     }
 
     /// Pauses one purchase at each of these steps, using the sessions from `first` on.
