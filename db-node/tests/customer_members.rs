@@ -88,7 +88,7 @@ async fn add(nodes: &mut Nodes, at: usize, id: usize) {
     assert_eq!(request(nodes, id, addition(nodes, id)).await.0, Outcome::Done, "ready, but no voter");
 }
 
-async fn inspect(node: &Endpoint) -> Inspection {
+pub async fn inspect(node: &Endpoint) -> Inspection {
     let mut client = DiagnosticsClient::new(channel(node).await);
     client.inspect(InspectRequest {}).await.unwrap().into_inner()
 }

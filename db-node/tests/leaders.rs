@@ -1,12 +1,12 @@
 //! Failover of real product nodes: a leader is killed, shut down or paused, or loses its disk.
 //!
-//! Failover latency is printed and bounded. A release build has the strict bounds:
-//! `cargo test --release -p agora-db-node leaders:: -- --include-ignored --nocapture --test-threads=1`.
+//! Failover latency is only printed. `agora-group`'s simulation bounds it, and `agora bench failover` measures it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::customer_members::inspect;
 use crate::nodes::items::register_item;
 use crate::nodes::{Nodes, chosen_log, deadline};
 use agora_db_client::{CallError, Database, Options, Product};
@@ -38,28 +38,6 @@ fn start_with(store: LogStore) -> Nodes {
         nodes.start(Role::Product, &member.name);
     }
     nodes
-}
-
-/// Limits on write latency.
-struct Limits {
-    median: Duration,
-    longest: Duration,
-}
-
-const WHEN_KILLED: Limits =
-    Limits { median: Duration::from_millis(100), longest: Duration::from_millis(500) };
-const WHEN_SHUT_DOWN: Limits =
-    Limits { median: Duration::from_millis(30), longest: Duration::from_millis(30) };
-/// For debug builds, which share the CPU with other tests.
-const UNOPTIMIZED: Limits = Limits { median: Duration::from_secs(1), longest: Duration::from_secs(5) };
-
-fn report(what: &str, mut waits: Vec<Duration>, limits: &Limits) {
-    waits.sort_unstable();
-    let (rounds, median, longest) = (waits.len(), waits[waits.len() / 2], waits[waits.len() - 1]);
-    println!("{what}: {rounds} rounds, median {median:?}, longest {longest:?}");
-    let limits = if cfg!(debug_assertions) { &UNOPTIMIZED } else { limits };
-    assert!(median <= limits.median, "{what}: the median {median:?} is more than {:?}", limits.median);
-    assert!(longest <= limits.longest, "{what}: the longest {longest:?} is more than {:?}", limits.longest);
 }
 
 /// Waits until all nodes are ready and follow the same leader; returns its name.
@@ -137,43 +115,40 @@ impl Writer {
 async fn a_leader_that_dies_is_replaced() {
     let mut nodes = start();
     let database = nodes.product();
-    let mut waits = Vec::new();
     for round in 0..rounds() {
         let leader = leader(&database).await;
         // Concurrent writes leave the followers with logs of different lengths.
         let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
-        let started = Instant::now();
         nodes.kill(&leader);
         register_item(&database, &format!("after {round}")).await;
-        waits.push(started.elapsed().max(writer.longest().await));
+        println!("the longest write took {:?}", writer.longest().await);
         nodes.start(Role::Product, &leader);
     }
-    report("kill -9 of the leader until the next write is done", waits, &WHEN_KILLED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn graceful_shutdown_transfers_leadership() {
     let mut nodes = start();
     let database = nodes.product();
-    let (mut waits, mut transfers) = (Vec::new(), 0);
-    // An election is nearly as fast, so check the log output. On a busy machine a transfer may time out.
-    while waits.len() < rounds() || 2 * transfers <= waits.len() {
-        let round = waits.len();
-        assert!(round < rounds() + 8, "only {transfers} of {round} leaders transferred leadership");
+    let (mut round, mut is_transferred, until) = (0, false, deadline());
+    // An election would replace the leader too, so wait for a term that began with a transfer.
+    while round < rounds() || !is_transferred {
+        assert!(is_transferred || Instant::now() < until, "none of {round} leaders transferred leadership");
+        round += 1;
         let leader = leader(&database).await;
         let writer = Writer::start(&database, round);
         register_item(&database, &format!("before {round}")).await;
-        let logged = nodes.log(&leader).len();
         nodes.signal(&leader, "-TERM");
         assert!(tokio::task::block_in_place(|| nodes.ended(&leader)).success());
-        transfers += usize::from(nodes.log(&leader)[logged..].contains("handed_over=true"));
         register_item(&database, &format!("after {round}")).await;
-        waits.push(writer.longest().await);
+        println!("the longest write took {:?}", writer.longest().await);
+        let reason = format!("{leader} transferred its leadership");
+        for node in nodes.file.product.iter().filter(|node| node.name != leader) {
+            is_transferred |= inspect(node).await.eras.iter().any(|era| era.reason == reason);
+        }
         nodes.start(Role::Product, &leader);
     }
-    println!("{transfers} of {} leaders transferred leadership", waits.len());
-    report("the longest write during the leader's graceful shutdown", waits, &WHEN_SHUT_DOWN);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -236,7 +211,7 @@ async fn count_syncs(store: LogStore) {
     let database = nodes.product();
     leader(&database).await;
     let syncs = async || {
-        let statuses = join_all((0..NODES).map(|node| database.status(node, false))).await;
+        let statuses = join_all(nodes.file.product.iter().map(|node| nodes.status(&node.name, false))).await;
         statuses.into_iter().map(|status| status.unwrap().syncs).sum::<u64>()
     };
     let before = syncs().await;

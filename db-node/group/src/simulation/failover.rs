@@ -1,11 +1,13 @@
-//! Failover when the leader has died and the logs of its followers differ.
+//! Failover when the leader has died and the logs of its followers differ, and leadership transfer.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::executor::{self, QUIET};
+use super::history::{Call, Outcome};
 use super::scenario::{TIMEOUT, with_a_leader, write_within};
 use super::world::World;
 
@@ -75,6 +77,52 @@ fn failover_succeeds_if_the_longest_log_cannot_send_requests() {
         let (_, took) = next(&world, "candidate").await;
         assert!(took < Duration::from_millis(300), "after {took:?}");
         write_within(&world, (dead + 1) % 5, Duration::from_secs(1)).await;
+    });
+}
+
+/// Writes at a member until well after a short wait, and fails if any write does. Returns the maximum latency.
+async fn longest_write(world: &World, at: usize) -> Duration {
+    let (handle, end) = (world.handle(at).unwrap(), Instant::now() + 2 * SHORT_WAIT);
+    let mut longest = Duration::ZERO;
+    while Instant::now() < end {
+        let begun = Instant::now();
+        let outcome = world.call(&handle, "a", Call::Add).await;
+        assert!(matches!(outcome, Outcome::Answered(_)), "{outcome:?} at {at}: {:?}", world.statuses());
+        longest = longest.max(begun.elapsed());
+    }
+    longest
+}
+
+#[test]
+fn leadership_transfer_fails_no_command_and_hardly_delays_any() {
+    executor::run(QUIET, async {
+        let (world, mut leader) = with_a_leader(3).await;
+        for _ in 0..3 {
+            let writers = join_all((0..3).map(|at| longest_write(&world, at)));
+            let transfer = async {
+                sleep(SHORT_WAIT).await;
+                let (handle, running) = world.members.borrow_mut()[leader].running.take().unwrap();
+                running.hand_over().await;
+                world.members.borrow_mut()[leader].running = Some((handle, running));
+            };
+            let (longest, ()) = futures::join!(writers, transfer);
+            assert!(longest.iter().all(|took| *took < Duration::from_millis(100)), "{longest:?}");
+            leader = (0..3).find(|at| *at != leader && world.leads(*at)).expect("no other member leads");
+        }
+    });
+}
+
+#[test]
+fn a_graceful_shutdown_of_the_leader_fails_no_command_and_hardly_delays_any() {
+    executor::run(QUIET, async {
+        let (world, leader) = with_a_leader(3).await;
+        let writers = join_all((1..3).map(|offset| longest_write(&world, (leader + offset) % 3)));
+        let stop = async {
+            sleep(SHORT_WAIT).await;
+            world.stop(leader).await;
+        };
+        let (longest, ()) = futures::join!(writers, stop);
+        assert!(longest.iter().all(|took| *took < Duration::from_millis(100)), "{longest:?}");
     });
 }
 

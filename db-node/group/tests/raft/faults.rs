@@ -7,7 +7,7 @@ use agora_group::{Failure, GroupHandle};
 use tokio::task::JoinHandle;
 
 use super::group::{Group, add_one, eventually};
-use crate::support::{add, number};
+use crate::support::number;
 
 /// Continuous writes, and reads that check for staleness.
 struct Load {
@@ -126,41 +126,20 @@ async fn a_partitioned_follower_catches_up() {
     assert!(group.value(away, "a").await >= 2, "it missed what was written");
 }
 
-/// Writes to a member until `stop` is set or a command fails.
-fn write_at(handle: GroupHandle, stop: &Arc<AtomicBool>) -> JoinHandle<Result<(), Failure>> {
-    let stop = Arc::clone(stop);
-    tokio::spawn(async move {
-        while !stop.load(Ordering::Relaxed) {
-            handle.execute(add("a", 1)).await?;
-        }
-        Ok(())
-    })
-}
-
-/// Tolerates a few unknown outcomes, because a stall of the test machine can depose a leader first. A broken
-/// transfer would cause them almost every time.
+/// Only the simulation checks that no command fails meanwhile, since a real leader can be deposed at any time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_transfer_fails_no_command() {
+async fn leadership_is_transferred_under_load_without_stale_reads() {
     let group = Group::start(3).await;
-    let (mut good, mut bad) = (0, Vec::new());
-    while good < 10 {
+    let handles = [0, 1, 2].map(|member| group.handle(member));
+    let load = Load::start(&handles, &handles);
+    for _ in 0..3 {
         let leader = group.leader().await;
-        let stop = Arc::new(AtomicBool::new(false));
-        let writers = [0, 1, 2].map(|member| write_at(group.handle(member), &stop));
         eventually("another leader", async || {
             group.running[leader].as_ref().unwrap().running.hand_over().await;
             (group.leader().await != leader).then_some(())
         })
         .await;
-        stop.store(true, Ordering::Relaxed);
-        let mut outcome = Ok(());
-        for writer in writers {
-            outcome = outcome.and(writer.await.unwrap());
-        }
-        match outcome {
-            Ok(()) => good += 1,
-            Err(failure) => bad.push(failure),
-        }
-        assert!(bad.len() < 5, "{good} clean transfers, and these failures: {bad:?}");
+        load.some_more().await;
     }
+    load.finish().await;
 }
