@@ -98,7 +98,7 @@ pub fn listen() -> anyhow::Result<Shutdown> {
 
 /// Parses a duration argument.
 pub fn time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| "expected a number with a unit, like 90s or 5m".to_owned())
+    agora_proto::internal::parse_time(text).map_err(|error| error.to_string())
 }
 
 /// Reports an interrupted command, and returns its exit status.
