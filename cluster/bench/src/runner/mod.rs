@@ -93,6 +93,8 @@ impl Runner {
         let directory = directory.context("can't create a temporary directory")?;
         let mut options = StartOptions::standard(directory.path(), Ports::Free)?;
         options.shutdown = self.shutdown.clone();
+        // The start is not what is measured, and may take long on a busy machine.
+        options.ready_within *= 4;
         // A declined card would count as an error.
         options.config.financial.approval_rate = 1.0;
         Ok((directory, options))
