@@ -7,6 +7,7 @@ use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use tokio::time::{sleep, timeout};
 
+use super::disks::Disks;
 use super::executor::{self, QUIET};
 use super::faulty_peer::Stream;
 use super::scenario::{TIMEOUT, with_a_leader, write_within};
@@ -134,5 +135,26 @@ fn a_disk_that_was_rolled_back_completes_no_quorum_until_the_leader_is_restarted
         world.kill(leader);
         world.start(leader).await;
         write_within(&world, leader, 5 * SECOND).await;
+    });
+}
+
+/// On a busy machine, the first heartbeat can come long before the first entries.
+#[test]
+fn a_new_node_whose_first_leader_is_slow_is_not_called_removed() {
+    executor::run(QUIET, async {
+        let world = World::new(3, Disks::Honest).await;
+        // This keeps the other two empty.
+        world.kill(0);
+        sleep(SECOND).await;
+        let (_, node) = Stream::open(&world, u64::MAX, 1).await;
+        let heartbeat = pb::AppendEntries {
+            vote: Some(pb::Vote { term: 1, node, committed: true }),
+            leader_commit: Some(pb::LogId { term: 1, node, index: 1 }),
+            ..pb::AppendEntries::default()
+        };
+        assert!(Stream::open(&world, node, 2).await.0.ask(Request::Append(heartbeat)).await.is_some());
+        sleep(3 * SECOND).await;
+        let why = world.handle(2).unwrap().status().not_ready_because;
+        assert_eq!(why.as_deref(), Some("this node is new in the group and catching up"));
     });
 }
