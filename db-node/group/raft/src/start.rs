@@ -144,7 +144,7 @@ impl Running {
     /// Transfers leadership if this node leads. Commands pause for a few milliseconds.
     pub async fn hand_over(&self) {
         if timeout(GRACE, self.roster.transfer_leadership()).await.is_err() {
-            tracing::warn!("can't transfer leadership: requests in flight did not finish");
+            tracing::warn!("the leadership transfer is taking long; no longer waiting for it");
         }
     }
 
