@@ -74,7 +74,7 @@ impl Group<'_> {
         // Nodes report a commit a little later. Until then, `status` and `health` would miss the removed one.
         let until = Instant::now() + REPORT_TIMEOUT;
         let is_listed = |members: Vec<RaftMember>| members.iter().any(|it| it.seat == member_id as u64);
-        while is_listed(self.prober.known_members(&config, self.role).await) && Instant::now() < until {
+        while Instant::now() < until && is_listed(self.prober.known_members(&config, self.role).await) {
             sleep(RETRY_INTERVAL).await;
         }
         Ok(config)

@@ -355,8 +355,8 @@ mod tests {
     #[test]
     fn a_group_awaits_its_operator_once_the_nodes_without_alarms_are_no_majority() {
         let awaits = |letters| group_of(letters).awaits_operator(Role::Product);
-        assert_eq!(["ooo", "ooe", "oob", "oed", "ott"].map(awaits), [true; 5]);
-        assert_eq!(["oee", "obb", "oet", "oor", "edd"].map(awaits), [false; 5]);
+        assert_eq!(["ooo", "ooe", "oob", "oed", "oet", "ott"].map(awaits), [true; 6]);
+        assert_eq!(["oee", "obb", "oss", "oor", "edd"].map(awaits), [false; 5]);
     }
 
     #[test]

@@ -258,7 +258,7 @@ impl Prober {
     ) -> Result<Vec<MovedMember>, String> {
         let (role, address) = (status.role, status.address.clone());
         let reply = self.ask(role, &address, request).await;
-        status.late = matches!(reply, Err(ProbeError::Late(_)));
+        status.late = matches!(reply, Err(ProbeError::Late(_))) && !status.answers();
         let Some(mut reply) = reply? else {
             status.ready = true;
             return Ok(Vec::new());

@@ -65,15 +65,15 @@ impl ClusterStatus {
         self.of_role(role).filter(move |node| voters.is_none_or(|voters| voters.contains(&node.name)))
     }
 
-    /// Whether alarms keep a group from serving until an operator acts: every node that runs has one, or the others are
-    /// no majority.
+    /// Whether alarms keep a group from serving until an operator acts: every node that runs has one, or those without
+    /// one are no majority.
     pub fn awaits_operator(&self, role: Role) -> bool {
         let has_alarm = |node: &ProcessStatus| node.lasting_alarm().is_some();
-        let lost = self.voting(role).filter(|node| has_alarm(node) || node.condition == Condition::Dead);
+        let runs = |node: &&ProcessStatus| node.up || node.answers();
+        let lost = self.voting(role).filter(|node| has_alarm(node) || !runs(node));
         self.of_role(role).any(has_alarm)
             && !self.of_role(role).any(|node| node.ready)
-            && (2 * lost.count() >= self.group_size(role)
-                || self.of_role(role).filter(|node| node.up || node.answers()).all(has_alarm))
+            && (2 * lost.count() >= self.group_size(role) || self.of_role(role).filter(runs).all(has_alarm))
     }
 
     /// The number of a group's voters or, if no node reports them, of its nodes in the cluster file.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agora_admin::internal::reported;
-use agora_admin::{Checksums, ClusterError, addresses, set_aside};
+use agora_admin::{ClusterError, addresses, set_aside};
 use agora_net::HostPort;
 use agora_process::Role;
 use tokio::time::{Instant, sleep};
@@ -81,9 +81,11 @@ impl Cluster {
     pub(crate) async fn check_quorum_without(&self, name: &str, role: Role) -> Result<(), ClusterError> {
         let until = Instant::now() + QUORUM_TIMEOUT;
         loop {
-            let status = self.probe(Checksums::Skip).await;
+            // Decided first, since one probe of a silent machine takes up the whole time.
+            let is_last = Instant::now() >= until;
+            let status = self.probe_groups().await;
             match self.group(role).check_quorum_without(name, &status).await {
-                Err(_) if Instant::now() < until => sleep(POLL_INTERVAL).await,
+                Err(_) if !is_last => sleep(POLL_INTERVAL).await,
                 checked => return checked,
             }
         }

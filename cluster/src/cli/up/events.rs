@@ -72,6 +72,8 @@ async fn group_state(cluster: &Cluster, status: &ClusterStatus, role: Role) -> O
     let node = status.of_role(role).filter(|node| node.ready).max_by_key(|node| node.epoch_or_term())?;
     Some(GroupState::Serving(match &node.roster {
         Some(roster) => format!("epoch {}, roster {}", node.epoch?, roster.join(", ")),
+        // A ledger of one reports no term.
+        None if node.term.is_none() => format!("{} is ready", node.name),
         None => format!("{} is the leader in term {}", node.leader.as_ref()?, node.term?),
     }))
 }
