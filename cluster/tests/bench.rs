@@ -72,16 +72,16 @@ fn writes_resume_under_every_gray_fault_of_the_sequencer_and_of_the_leader() {
     let is_conclusive = |sample: &Value| {
         let stalls =
             ["black-hole", "black-hole-all", "stalled-connection"].iter().any(|it| sample["fault"] == *it);
-        sample["resumed"] == true && (!stalls || sample["stalls"].as_u64() > Some(0))
+        assert_eq!(sample["resumed"], true, "{sample}");
+        !stalls || sample["stalls"].as_u64() > Some(0)
     };
-    // The benchmark holds a fault for seconds only. Writes that hang under it do so every time.
+    // A fault may end before a large write has met it.
     for sample in samples.iter().filter(|sample| !is_conclusive(sample)) {
         let [target, fault] = ["target", "fault"].map(|field| sample[field].as_str().unwrap());
-        // Every run begins with a freeze.
-        let (asked, index) = if fault == "freeze" { ("black-hole", 0) } else { (fault, 1) };
-        until(&format!("it has an effect, and writes resume: {sample}"), || {
+        until(&format!("it has an effect: {sample}"), || {
+            // Every run begins with a freeze.
             is_conclusive(
-                &bench(&["gray", "--rounds", "1", "--target", target, "--fault", asked])["samples"][index],
+                &bench(&["gray", "--rounds", "1", "--target", target, "--fault", fault])["samples"][1],
             )
         });
     }

@@ -29,19 +29,17 @@ fn writes_continue_under_gray_faults_with_tls() {
     assert!(agora_process::ClusterFile::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
 }
 
-/// The violations of a run in which these nodes look healthy and refuse all writes for longer than the default limit.
+/// The violations of a run in which these nodes look healthy and refuse all writes for over a minute.
 #[cfg(feature = "sabotage")]
 fn stall(nodes: &[&str]) -> Vec<String> {
-    let mut strict = std::process::Command::new(env!("CARGO_BIN_EXE_chaos"));
-    strict.arg("run");
-    let mut run = Run::start_with(strict, "--plan replica-kill --seconds 30 --no-power-cut", seed(), None);
+    let mut run = Run::start("--plan replica-kill --seconds 30 --no-power-cut", seed(), None);
     run.tool.wait_for_output("product term");
     let directory = run.data().join("sabotage");
     std::fs::create_dir_all(&directory).unwrap();
     for node in nodes {
         std::fs::write(directory.join(node), "refuse_writes=yes").unwrap();
     }
-    std::thread::sleep(std::time::Duration::from_secs(14));
+    std::thread::sleep(std::time::Duration::from_secs(64));
     std::fs::remove_dir_all(directory).unwrap();
     let found = crate::run::violations(&run.ends_with(1));
     assert!(found.iter().all(|violation| violation.starts_with("progress: ")), "{found:#?}");

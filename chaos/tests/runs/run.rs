@@ -1,7 +1,6 @@
 //! A run in the background, and its verdict.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use serde_json::Value;
 
@@ -14,12 +13,7 @@ pub struct Run {
 
 impl Run {
     pub fn start(arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
-        Run::start_with(crate::chaos_run(), arguments, seed, sabotage)
-    }
-
-    /// `command` is `chaos run`.
-    pub fn start_with(mut command: Command, arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
-        let directory = tempfile::tempdir().unwrap();
+        let (mut command, directory) = (crate::chaos_run(), tempfile::tempdir().unwrap());
         command.current_dir(&directory).env("AGORA_SABOTAGE", sabotage.unwrap_or_default());
         command.args(["--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
         command.args(arguments.split(' ')).envs(crate::HISTORY_ON_DISK);

@@ -32,7 +32,8 @@ const WRITERS: usize = 3;
 const PACE: Pace = Pace::Think(Duration::from_millis(10));
 /// A fault is held at least this long, and then until writes of both sizes succeed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
-const HOLD_MAX: Duration = Duration::from_secs(10);
+const HOLD_MAX: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A starved node inflates the measured round trips for this long, and with them the next fault's timeouts.
 const RTT_MEMORY: Duration = Duration::from_secs(5);
 
@@ -80,7 +81,7 @@ impl GrayArgs {
 #[async_trait]
 impl Client for Canary {
     async fn call(&mut self) -> Result<(), Failure> {
-        Ok(self.write(Instant::now() + HOLD_MAX).await?)
+        Ok(self.write(Instant::now() + WRITE_TIMEOUT).await?)
     }
 }
 
