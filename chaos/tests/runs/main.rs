@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod cpu;
 mod gray;
 #[cfg(feature = "sabotage")]
 mod injected_bugs;

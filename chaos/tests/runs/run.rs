@@ -4,20 +4,23 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
+use crate::cpu::Permit;
 use crate::tool::Tool;
 
 pub struct Run {
     pub tool: Tool,
     directory: tempfile::TempDir,
+    _permit: Permit,
 }
 
 impl Run {
     pub fn start(arguments: &str, seed: u64, sabotage: Option<&str>) -> Run {
+        let _permit = Permit::for_run(&Vec::from_iter(arguments.split(' ')));
         let (mut command, directory) = (crate::chaos_run(), tempfile::tempdir().unwrap());
         command.current_dir(&directory).env("AGORA_SABOTAGE", sabotage.unwrap_or_default());
         command.args(["--data", "data", "--json", "report.json", "--seed", &seed.to_string()]);
         command.args(arguments.split(' ')).envs(crate::HISTORY_ON_DISK);
-        Run { tool: Tool::start(command), directory }
+        Run { tool: Tool::start(command), directory, _permit }
     }
 
     /// A run of at least `seconds` that gave every check something to examine, and passed. Also returns its report.
