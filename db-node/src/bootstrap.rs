@@ -9,17 +9,13 @@ use std::path::{Path, PathBuf};
 use agora_customer::CustomerDb;
 use agora_group::Seed;
 use agora_ledger::Posting;
-use agora_machine::StateMachine;
-use agora_machine::internal::{IDENTITY, shop_command};
 use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
-use agora_proto::message;
-use agora_proto::shop::{Change, change};
 use agora_storage::{Directory, StorageError};
 use anyhow::{Context, anyhow, bail, ensure};
 
 use crate::args::Kind;
-use crate::shop::restored_record;
+use crate::new_shop::NewShop;
 use crate::{data, member};
 
 /// The result of a recovery.
@@ -43,21 +39,7 @@ const SKIPPED: [&str; 2] = ["lost+found", "scratch"];
 /// Deeper than any data directory. It ends cycles of symlinks.
 const DEPTH_MAX: usize = 8;
 
-/// The shop that a restore makes of three stores. Its methods create the data directories of all members of a store in
-/// `config`, as a new group, and block. They fail if a directory exists or a disk fails; the caller then removes what
-/// was created.
-#[derive(Clone, Copy, Debug)]
-pub struct NewShop(Option<u64>);
-
 impl NewShop {
-    /// For stores that are restored one by one. They get their identity when they meet.
-    pub(crate) const UNNAMED: NewShop = NewShop(None);
-
-    /// A shop with a new id.
-    pub fn random() -> NewShop {
-        NewShop(Some(rand::random()))
-    }
-
     /// Restores the customer database.
     pub async fn restore_customer(self, config: &ClusterConfig, state: CustomerDb) -> anyhow::Result<()> {
         restore(Kind::Customer, config, self.within(config).seed(state)).await
@@ -75,19 +57,6 @@ impl NewShop {
         entries: &mut dyn Iterator<Item = io::Result<Posting>>,
     ) -> anyhow::Result<()> {
         crate::ledger::node::restore_ledger(self, config, entries)
-    }
-
-    /// A cluster whose version is held back must stay readable for builds without identities.
-    pub(crate) fn within(self, config: &ClusterConfig) -> NewShop {
-        NewShop(self.0.filter(|_| config.log.max_cluster_version.is_none_or(|max| max >= IDENTITY)))
-    }
-
-    /// Replaces the record of the shop that the state comes from.
-    pub(crate) fn seed<M: StateMachine>(self, mut state: M) -> Seed {
-        let restore =
-            message!(Change { kind: change::Kind::Restore.into(), record: self.0.map(restored_record) });
-        state.apply(state.log_time(), &shop_command(&restore));
-        Seed::new(state)
     }
 }
 

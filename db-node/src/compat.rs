@@ -10,8 +10,9 @@ use agora_process::ClusterFile;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::bootstrap::{self, NewShop};
+use crate::bootstrap;
 use crate::ledger::node::{self, LedgerNode};
+use crate::new_shop::NewShop;
 
 /// Bootstraps a database from one surviving node, after the permanent loss of its majority.
 pub mod recovery {

@@ -14,6 +14,7 @@
 //! - `upkeep`: watches and scrubs it.
 //! - `shop`: whether the node's group is the shop's.
 //! - `bootstrap`: a new database from a backup, or from one surviving node.
+//! - `new_shop`: the identity that a restore gives to its stores.
 //! - [`service`]: the gRPC services.
 
 mod access;
@@ -26,6 +27,7 @@ mod disk_space;
 pub mod ledger;
 mod member;
 mod monitor;
+mod new_shop;
 mod node;
 mod probes;
 pub mod service;
@@ -44,8 +46,9 @@ pub use compat::{recovery, restore};
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::bootstrap::{NewShop, recover};
+    pub use crate::bootstrap::recover;
     pub use crate::ledger::node::start_ledger;
+    pub use crate::new_shop::NewShop;
 }
 
 /// Runs a database node until shutdown. `args` is the command line, starting with the program's name.

@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::files::{corrupt, if_exists, lock, unusable};
 use super::{format1, format2};
-use crate::bootstrap::NewShop;
 use crate::data::open_ledger;
+use crate::new_shop::NewShop;
 
 /// Format 1 has sled's settings in this file, and format 2 its name. Both releases reject the new content, so it stays
 /// to fence them off.

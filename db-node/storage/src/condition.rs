@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::StorageError;
-use crate::lock::LOCK;
+use crate::names::LOCK;
 use crate::sync::{sync_all, sync_directory};
 
 const MARK: &str = "damaged";

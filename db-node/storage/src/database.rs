@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use crate::directory::SCRATCH;
 use crate::error::StorageError;
-use crate::state::make_sure_of_room;
+use crate::free_space::make_sure_of_room;
+use crate::names::SCRATCH;
 use crate::sync::{sync_all, sync_data};
 use crate::sync_window::{SyncWindow, Write};
 use crate::uncached::{self, Pace};

@@ -11,11 +11,11 @@ use crate::identity::{self, DiskId, Identity};
 use crate::identity_file::{self, IdentityFile, Phase};
 use crate::lock::DirectoryLock;
 use crate::log::{Log, Medium};
+use crate::names::SCRATCH;
 use crate::state::{FIRST_GENERATION, StateStore};
 use crate::sync::sync_directory;
 
 const LOG: &str = "log";
-pub(crate) const SCRATCH: &str = "scratch";
 
 /// An open data directory. It stays locked until it, its log and its state store are all dropped.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::error::StorageError;
 use crate::identity::{DiskId, FORMAT, HISTORY_FORMAT, Identity, OLDEST_FORMAT};
-use crate::lock::LOCK;
+use crate::names::LOCK;
 use crate::sync::{sync_all, sync_directory};
 use crate::uncached;
 

@@ -28,12 +28,14 @@ mod condition;
 mod database;
 mod directory;
 mod error;
+mod free_space;
 mod history;
 mod identity;
 mod identity_file;
 mod large_file;
 mod lock;
 mod log;
+mod names;
 mod state;
 mod sync;
 mod sync_window;
@@ -41,17 +43,16 @@ mod uncached;
 
 pub use directory::Directory;
 pub use error::StorageError;
+pub use free_space::{disk_space, make_sure_of_room};
 pub use history::{HistoryDb, HistoryReader, copy_histories};
 pub use identity::{DiskId, Identity};
 pub use large_file::LargeFile;
 pub use log::{Log, LogBatch, Medium};
-pub use state::{
-    Block, Compaction, HISTORY_CACHE_BYTES, KeyValue, StagedState, StateStore, disk_space, make_sure_of_room,
-};
+pub use state::{Block, Compaction, HISTORY_CACHE_BYTES, KeyValue, StagedState, StateStore};
 pub use sync::syncs;
 
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::state::check_room;
+    pub use crate::free_space::check_room;
 }

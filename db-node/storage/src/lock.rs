@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use crate::condition::Condition;
 use crate::error::StorageError;
-
-pub(crate) const LOCK: &str = "lock";
+use crate::names::LOCK;
 
 /// The exclusive lock on a data directory, shared by its log and state store.
 #[derive(Debug)]

@@ -107,7 +107,7 @@ pub fn integer(cell: &str) -> &str {
 
 /// Parses `1,200` or `1.200`, which as a count of units cannot be a fraction.
 pub fn thousands(cell: &str) -> Option<u64> {
-    let cell = typed::ascii_digits(cell);
+    let cell = crate::digits::ascii_digits(cell);
     let (thousands, units) = cell.split_once([',', '.'])?;
     let is_grouped = (1..=3).contains(&thousands.len()) && !thousands.starts_with('0') && units.len() == 3;
     is_grouped.then(|| [thousands, units].concat().parse().ok())?

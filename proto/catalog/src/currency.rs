@@ -1,6 +1,6 @@
 //! The currencies that a price, a header or a cell can name. Amounts are never converted.
 
-use crate::typed::ascii_digits;
+use crate::digits::ascii_digits;
 
 /// Each currency's code, then its signs, in upper case. A shared sign alone stands for the first that has it.
 const CURRENCIES: &[&[&str]] = &[

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use crate::typed::ascii_digits;
+use crate::digits::ascii_digits;
 
 const BYTES_MAX: usize = 64;
 const MONTHS: &str = "january february march april may june july august september october november december";

@@ -9,6 +9,7 @@ mod cells;
 mod currency;
 mod date;
 mod details;
+mod digits;
 mod encoding;
 mod export;
 mod field;

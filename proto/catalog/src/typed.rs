@@ -3,6 +3,7 @@
 use agora_proto::Cents;
 
 use crate::currency;
+use crate::digits::ascii_digits;
 
 const NUMBER_BYTES_MAX: usize = 255;
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
@@ -45,23 +46,6 @@ pub fn count(text: &str, most: u64) -> Result<u64, String> {
     let expected = format!("a whole number from 0 to {most}");
     let (whole, fraction) = decimal(&ascii_digits(text), &expected)?;
     whole.parse().ok().filter(|count| *count <= most && fraction.is_empty()).ok_or(format!("not {expected}"))
-}
-
-/// Replaces full-width forms and Arabic digits. NFKC would also turn `²` into a digit.
-pub(crate) fn ascii_digits(text: &str) -> String {
-    let shifted =
-        |c: char, from: char, to: char| char::from_u32(c as u32 - from as u32 + to as u32).unwrap_or(c);
-    let replace = |c| match c {
-        '！'..='～' => shifted(c, '！', '!'),
-        '\u{660}'..='\u{669}' => shifted(c, '\u{660}', '0'),
-        '\u{6f0}'..='\u{6f9}' => shifted(c, '\u{6f0}', '0'),
-        '\u{66b}' => '.',
-        '\u{66c}' => ',',
-        '￥' => '¥',
-        '￦' => '₩',
-        _ => c,
-    };
-    text.chars().map(replace).collect()
 }
 
 /// Splits a spreadsheet's `2.490E+01`, whose exponent has a sign, like [`decimal`].

@@ -14,10 +14,10 @@ use nix::sys::resource::{Resource, getrlimit};
 
 use super::files;
 use super::reader::{HistoryReader, READ};
-use super::space::Snapshots;
+use super::snapshots::Snapshots;
 use crate::condition::Condition;
 use crate::error::StorageError;
-use crate::state::disk_space;
+use crate::free_space::disk_space;
 use crate::sync::sync_directory;
 
 /// The key of a table's mark, above all its rows.
@@ -44,7 +44,7 @@ pub(super) struct Engine {
     /// See [`Engine::remember_catalog`].
     pub(super) catalog: Mutex<BTreeMap<PathBuf, u128>>,
     /// The tables whose rewrite has failed. Its files stay until the next start, so repeating it would fill the disk.
-    pub(super) failed_rewrites: Mutex<Vec<PathBuf>>,
+    failed_rewrites: Mutex<Vec<PathBuf>>,
 }
 
 impl Engine {
@@ -102,6 +102,10 @@ impl Engine {
 
     fn tables(&self) -> MutexGuard<'_, BTreeMap<u8, (Keyspace, u64)>> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn failed_rewrites(&self) -> MutexGuard<'_, Vec<PathBuf>> {
+        self.failed_rewrites.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn marks(&self) -> BTreeMap<u8, u64> {

@@ -7,6 +7,7 @@
 mod engine;
 mod files;
 mod reader;
+mod snapshots;
 mod space;
 #[cfg(test)]
 mod tests;

@@ -5,15 +5,13 @@
 //! snapshots itself.
 
 use std::io;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use fjall::{AbstractTree, Database, Keyspace, SeqNo, Snapshot};
+use fjall::{AbstractTree, Keyspace, SeqNo};
 
 use super::engine::{Engine, FILE_BYTES};
 use crate::error::StorageError;
-use crate::state::make_sure_of_room;
+use crate::free_space::make_sure_of_room;
 use crate::uncached::{self, Pace};
 
 const COMPACT: &str = "compact the history store";
@@ -24,26 +22,6 @@ const RECLAIMED_BYTES_MIN: u64 = 1 << 20;
 /// The size of fjall's blocks before compression.
 const BLOCK_BYTES: u64 = 4 << 10;
 const READERS_POLL: Duration = Duration::from_millis(100);
-
-/// The open snapshots, oldest first.
-#[derive(Default)]
-pub(super) struct Snapshots(Mutex<Vec<Weak<Snapshot>>>);
-
-impl Snapshots {
-    pub(super) fn open(&self, database: &Database) -> Arc<Snapshot> {
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        open.retain(|snapshot| snapshot.strong_count() > 0);
-        let snapshot = Arc::new(database.snapshot());
-        open.push(Arc::downgrade(&snapshot));
-        snapshot
-    }
-
-    /// No present or future snapshot is older than this.
-    fn oldest(&self, database: &Database) -> SeqNo {
-        let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        open.iter().find_map(Weak::upgrade).map_or_else(|| database.visible_seqno(), |oldest| oldest.seqno())
-    }
-}
 
 impl Engine {
     fn oldest_snapshot(&self) -> SeqNo {
@@ -111,10 +89,6 @@ impl Engine {
             self.failed_rewrites().push(keyspace.path().into());
             self.failed(COMPACT, error.into())
         })
-    }
-
-    fn failed_rewrites(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        self.failed_rewrites.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn check_rewritable(&self, keyspace: &Keyspace) -> Result<(), StorageError> {

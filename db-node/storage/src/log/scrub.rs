@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use super::segment::{SEGMENT_BYTES, Segment};
 use super::{Log, frame};
 use crate::error::StorageError;
-use crate::state::make_sure_of_room;
+use crate::free_space::make_sure_of_room;
 use crate::uncached::Pace;
 
 impl Log {

@@ -14,8 +14,9 @@ use super::failpoints::Step;
 use super::journal::{Changes, Journal};
 use super::merge::merged;
 use super::staged::StagedState;
-use super::{StateStore, free_space, generation};
+use super::{StateStore, generation};
 use crate::error::StorageError;
+use crate::free_space;
 use crate::uncached::Pace;
 
 /// Less overhead than this never triggers compaction.

@@ -8,7 +8,6 @@ mod bulk;
 mod checkpoint;
 mod compaction;
 mod failpoints;
-mod free_space;
 mod generation;
 mod journal;
 mod merge;
@@ -35,7 +34,6 @@ use journal::Changes;
 
 pub use block::{Block, KeyValue};
 pub use compaction::Compaction;
-pub use free_space::{check_room, disk_space, make_sure_of_room};
 pub use staged::StagedState;
 
 /// The generation that a new directory begins with.
