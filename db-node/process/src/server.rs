@@ -73,7 +73,8 @@ pub const RESTORE_STAGING: &str = ".restoring";
 /// # Errors
 /// A restore into it is running, or was killed.
 pub fn refuse_unfinished_restore(data: &Path) -> io::Result<()> {
-    let why = "a restore into it has not finished; if it was killed, empty the directory and restore again";
+    let why =
+        "a restore into it has not finished; if it was killed, move the directory aside and restore again";
     if data.join(RESTORE_STAGING).exists() { Err(io::Error::other(why)) } else { Ok(()) }
 }
 

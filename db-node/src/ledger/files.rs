@@ -13,7 +13,8 @@ pub(super) fn unusable(path: &Path, why: impl Display) -> anyhow::Error {
 }
 
 pub(super) fn corrupt(path: &Path, what: impl Display) -> anyhow::Error {
-    let remedy = "Start it on an empty directory and run `agora recover financial`, or restore a backup";
+    let remedy =
+        "Move its directory aside, start it again and run `agora recover financial`, or restore a backup";
     unusable(path, format!("it is corrupt: {what}. {remedy}"))
 }
 

@@ -135,7 +135,7 @@ impl Home {
             let name = entry.map_err(|error| self.failed(error))?.file_name();
             if name != "lost+found" && LEFTOVERS.iter().all(|leftover| name != *leftover) {
                 let why = format!(
-                    "the directory is not empty (it holds {name:?}): choose another one, or empty it"
+                    "the directory is not empty (it holds {name:?}): choose another one, or move it aside"
                 );
                 return Err(unusable(&self.path, why));
             }
