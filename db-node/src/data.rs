@@ -50,10 +50,7 @@ fn open_directory(
         .inspect_err(|error| warn_if_unmarked(Directory::mark_unopened(path, error)));
     let opened = opened.inspect(|directory| directory.state().set_history_cache_bytes(cache_bytes));
     opened.map_err(|error| match error {
-        StorageError::Io { .. } if !error.is_full_disk() => {
-            let text = error.to_string();
-            anyhow!("{text}{}", StorageError::ways_out(&text))
-        }
+        StorageError::Io { .. } if !error.is_full_disk() => anyhow!("{error}{}", error.remedies()),
         error => error.into(),
     })
 }

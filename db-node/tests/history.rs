@@ -254,7 +254,8 @@ async fn a_compaction_that_fills_the_disk_is_not_called_corruption() {
     let _ = (2..12).try_for_each(|number| write(number, 16));
     until("the compaction has failed", async || history.reclaim().is_err()).await;
     let error = history.reclaim().unwrap_err();
-    assert!(error.is_full_disk() && StorageError::ways_out(&error.to_string()).is_empty(), "{error}");
+    assert!(error.is_full_disk() && error.remedies().is_empty(), "{error}");
+    assert_eq!(StorageError::ways_out(&error.to_string()), "");
     std::fs::remove_file(disk.ballast()).unwrap();
     assert!(history.reclaim().unwrap_err().to_string().contains("its files are intact"));
     assert_eq!(directory.damage(), None);

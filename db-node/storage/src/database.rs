@@ -3,14 +3,14 @@
 //! Callers must keep values to about [`PIECE_BYTES`], and sync unless [`Database::has_room`]. They must also
 //! detect missing data themselves, since sled silently skips what it cannot read.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use crate::error::StorageError;
+use crate::error::{StorageError, is_bad_sector, is_undecodable};
 use crate::free_space::make_sure_of_room;
 use crate::names::SCRATCH;
 use crate::sync::{sync_all, sync_data};
@@ -72,6 +72,7 @@ impl Database {
         if !path.join(DATABASE_FILE).is_file() {
             return Err(StorageError::corrupt(data_dir, format!("its {} is missing", purpose.name)));
         }
+        check_readable(path, data_dir)?;
         prepare_recovery(path).map_err(StorageError::io(data_dir, purpose.to_open))?;
         let database = Self::start(path, data_dir, purpose)?;
         *database.window() = SyncWindow::reopened(PIECE_BYTES);
@@ -93,17 +94,8 @@ impl Database {
     fn start(path: &Path, data_dir: &Path, purpose: &'static Purpose) -> Result<Database, StorageError> {
         // Callers sync explicitly, so sled's flush timer would only add syncs.
         let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None);
-        let started = Instant::now();
-        let sled = loop {
-            match catch_panic(data_dir, purpose, || config.open())? {
-                // We hold the data directory's lock, so sled's lock belongs to a dropped database of this
-                // process. sled releases it on a background thread.
-                Err(sled::Error::Io(error)) if is_lock(&error) && started.elapsed() < UNLOCK_TIMEOUT => {
-                    std::thread::sleep(Duration::from_millis(1));
-                }
-                opened => break opened.map_err(StorageError::database(data_dir))?,
-            }
-        };
+        let sled =
+            catch_panic(data_dir, purpose, || config.open())?.map_err(StorageError::database(data_dir))?;
         let file = File::options().read(true).write(true).open(path.join(DATABASE_FILE));
         let file = file.map_err(StorageError::io(data_dir, purpose.to_open))?;
         Ok(Database {
@@ -138,9 +130,11 @@ impl Database {
         self.run(sled.as_ref(), act)
     }
 
-    /// Runs a read, or opens a tree.
+    /// Runs a read, or opens a tree. Any writes that this causes run on sled's own threads, whose errors arrive without
+    /// their OS code, so EIO here is a failed read.
     pub(crate) fn with<T>(&self, act: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
-        self.run(self.sled.read().unwrap_or_else(PoisonError::into_inner).as_ref(), act)
+        let sled = self.sled.read().unwrap_or_else(PoisonError::into_inner);
+        self.run(sled.as_ref(), act).map_err(StorageError::after_read)
     }
 
     fn run<T>(
@@ -196,11 +190,17 @@ impl Database {
         is_exclusive: bool,
         pace: Pace<'_>,
     ) -> Result<(), StorageError> {
-        let failed = StorageError::io(&self.data_dir, "read the database");
+        let failed = StorageError::io(&self.data_dir, "verify the database");
         let sled = self.sled.write().unwrap_or_else(PoisonError::into_inner);
         self.run(sled.as_ref(), |sled| sled.flush())?;
         let held = is_exclusive.then_some(sled);
-        self.copy_files(path, copy, &mut || is_exclusive || pace()).map_err(&failed)?;
+        if let Err(error) = self.copy_files(path, copy, &mut || is_exclusive || pace()) {
+            // The error does not tell whether the read or the write has failed.
+            if is_bad_sector(&error) {
+                check_readable(path, &self.data_dir)?;
+            }
+            return Err(failed(error));
+        }
         drop(held);
         let differs = || {
             StorageError::corrupt(
@@ -209,13 +209,7 @@ impl Database {
             )
         };
         let copy = Self::start(copy, &self.data_dir, self.purpose).map_err(|error| match &error {
-            StorageError::Io { source, .. }
-                if source.raw_os_error().is_some()
-                    || source.kind() == io::ErrorKind::Other
-                    || error.is_full_disk() =>
-            {
-                error
-            }
+            StorageError::Io { source, .. } if !is_undecodable(source) => error,
             _ => differs(),
         })?;
         for name in self.with(|sled| Ok(sled.tree_names()))? {
@@ -240,15 +234,7 @@ impl Database {
         let _ = fs::create_dir(self.data_dir.join(SCRATCH));
         fs::create_dir(copy)?;
         fs::create_dir(copy.join(BLOBS))?;
-        let mut files = vec![PathBuf::from(SETTINGS_FILE), DATABASE_FILE.into()];
-        for (folder, prefix) in [("", SNAPSHOT_PREFIX), (BLOBS, "")] {
-            for entry in path.join(folder).read_dir()? {
-                let name = entry?.file_name();
-                files
-                    .extend(name.to_string_lossy().starts_with(prefix).then(|| Path::new(folder).join(name)));
-            }
-        }
-        files
+        files(path)?
             .iter()
             .try_for_each(|file| uncached::copy(&path.join(file), &mut File::create(copy.join(file))?, pace))
     }
@@ -273,7 +259,7 @@ fn evict_page_cache(file: &File) {
 }
 
 /// Reports a panic as corruption: sled panics on much unexpected file content. It also unwraps errors of the
-/// operating system, which say nothing about the data.
+/// operating system, which say nothing about the data. A panic has only its text, so the error code is parsed from that.
 fn catch_panic<T>(data_dir: &Path, purpose: &Purpose, act: impl FnOnce() -> T) -> Result<T, StorageError> {
     panic::catch_unwind(AssertUnwindSafe(act)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -293,17 +279,65 @@ fn catch_panic<T>(data_dir: &Path, purpose: &Purpose, act: impl FnOnce() -> T) -
 /// synced first, which kill -9 does not do. A crash or full disk can also leave a partial snapshot, for which
 /// sled would reject the whole database. It is safe to delete.
 fn prepare_recovery(path: &Path) -> io::Result<()> {
+    let file = File::open(path.join(DATABASE_FILE))?;
+    wait_until_unlocked(&file)?;
     for entry in path.read_dir()? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == TEMPORARY_EXTENSION) {
             fs::remove_file(file)?;
         }
     }
-    let file = File::open(path.join(DATABASE_FILE))?;
     sync_data(&file).inspect_err(|_| evict_page_cache(&file))
 }
 
-/// sled has no error kind for this.
-fn is_lock(error: &io::Error) -> bool {
-    error.to_string().contains("could not acquire lock")
+/// We hold the data directory's lock, so a lock on sled's file belongs to a dropped database of this process. sled
+/// releases it on a background thread.
+fn wait_until_unlocked(file: &File) -> io::Result<()> {
+    let started = Instant::now();
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) && started.elapsed() < UNLOCK_TIMEOUT {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    file.unlock()
+}
+
+/// The files that make up a database, relative to its path.
+fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = vec![PathBuf::from(SETTINGS_FILE), DATABASE_FILE.into()];
+    for (folder, prefix) in [("", SNAPSHOT_PREFIX), (BLOBS, "")] {
+        for entry in path.join(folder).read_dir()? {
+            let name = entry?.file_name();
+            files.extend(name.to_string_lossy().starts_with(prefix).then(|| Path::new(folder).join(name)));
+        }
+    }
+    Ok(files)
+}
+
+/// Reads all files of a database, and fails only for a bad sector. sled's recovery would take one for the end of its
+/// data, and drop the rest.
+fn check_readable(path: &Path, data_dir: &Path) -> Result<(), StorageError> {
+    let read = |file: PathBuf| io::copy(&mut File::open(path.join(file))?, &mut io::sink());
+    let bad_sector =
+        files(path).into_iter().flatten().filter_map(|file| read(file).err()).find(is_bad_sector);
+    bad_sector.map(StorageError::reading(data_dir, "read the database")).map_or(Ok(()), Err)
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::errno::Errno;
+
+    use super::*;
+
+    #[test]
+    fn of_the_errors_of_the_operating_system_only_eio_on_a_read_is_corruption() {
+        let root = tempfile::tempdir().unwrap();
+        let database = Database::create(root.path(), root.path(), &STATE).unwrap();
+        for code in [Errno::EIO, Errno::EMFILE, Errno::ENOSPC, Errno::ENOMEM, Errno::EACCES] {
+            let fail = |_: &sled::Db| Err::<(), _>(sled::Error::Io(code.into()));
+            let panic = |sled: &sled::Db| fail(sled).map_err(|error| unreachable!("{error:?}"));
+            for read in [database.with(fail), database.with(panic)] {
+                assert_eq!(read.unwrap_err().damage().is_some(), code == Errno::EIO, "{code}");
+            }
+            assert_eq!(database.write(Write::Insert(1), fail).unwrap_err().damage(), None, "{code}");
+        }
+    }
 }

@@ -1,4 +1,8 @@
 //! Storage errors. Each names the data directory, and the remedy if an operator must act.
+//!
+//! [`StorageError::Damaged`] marks a directory for good, so only three things lead to it: a failed checksum, data that
+//! is missing or can't be decoded, and a sector that the disk can't read. Any other failure, such as a full disk or too
+//! many open files, says nothing about the data.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -9,11 +13,11 @@ use crate::identity::{Identity, OLDEST_FORMAT};
 
 /// Appended to errors about an unusable directory. With an older copy a node would forget its votes, and
 /// acknowledged writes could be lost.
-const REMEDIES: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
- away and start it again (`agora replace-node` does both): with an empty directory it joins as a new \
+pub const REMEDIES: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
+ aside and start it again (`agora replace-node` does both): it then joins as a new \
  member and catches up. Without such a majority, bootstrap the database from another node's data with \
- `agora recover`. If there is no other node, restore a backup; for the ledger, instead start it on an empty \
- directory and run `agora recover financial`. Do not restore an older copy of this directory: it lacks \
+ `agora recover`. If there is no other node, restore a backup; for the ledger, instead move its directory \
+ aside, start it again and run `agora recover financial`. Do not restore an older copy of this directory: it lacks \
  the node's later votes and acknowledged writes";
 
 /// A storage error.
@@ -38,7 +42,7 @@ pub enum StorageError {
     /// It is not empty and has no identity file.
     #[error(
         "directory {} is not empty and has no identity file, so it is not the data directory of a node: \
-         name another directory, or empty this one if nothing in it is needed. If it was this node's, it \
+         name another directory, or move this one aside. If it was this node's, it \
          is corrupt{}",
         directory.display(), REMEDIES
     )]
@@ -110,35 +114,40 @@ pub enum StorageError {
     },
 }
 
-fn is_full(error: &std::io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+/// Whether a read has failed because the disk can't deliver a sector.
+pub(crate) fn is_bad_sector(error: &std::io::Error) -> bool {
+    error.raw_os_error() == Some(Errno::EIO as i32)
+}
+
+/// Whether sled or fjall has failed to decode a file. The lack of an OS error code does not show that, because both
+/// drop the code when they wrap an error.
+pub(crate) fn is_undecodable(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData)
 }
 
 impl StorageError {
-    /// The remedies for an unusable data directory, to append to an error message. Empty if `text` already
-    /// has them, or tells of a full disk, which leaves the data intact.
-    pub fn ways_out(text: &str) -> &'static str {
-        let full = [Errno::ENOSPC, Errno::EDQUOT].map(|code| std::io::Error::from(code).to_string());
-        if text.contains(REMEDIES) || full.iter().any(|full| text.contains(full)) { "" } else { REMEDIES }
+    /// The remedies for an unusable data directory, to append to this error's message. Empty if the message has them
+    /// already, or if the disk is full, which leaves the data intact.
+    #[doc(hidden)]
+    pub fn remedies(&self) -> &'static str {
+        match self {
+            Self::NotADataDirectory { .. } | Self::Damaged { .. } | Self::Database { .. } => "",
+            _ if self.is_full_disk() => "",
+            _ => REMEDIES,
+        }
     }
 
     /// Whether the disk was full, so a retry may succeed.
     #[must_use]
     pub fn is_full_disk(&self) -> bool {
-        matches!(self, StorageError::Io { source, .. } if is_full(source))
+        let StorageError::Io { source, .. } = self else { return false };
+        matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
     }
 
-    /// The corruption that this error shows, if any. A sector that the disk can't read counts too.
+    /// The corruption that this error shows, if any.
     #[doc(hidden)]
     pub fn damage(&self) -> Option<String> {
-        match self {
-            StorageError::Damaged { what, .. } => Some(what.clone()),
-            StorageError::Io { action, source, .. } if action.starts_with("read the") => {
-                (source.raw_os_error() == Some(Errno::EIO as i32))
-                    .then(|| format!("can't {action}: {source}"))
-            }
-            _ => None,
-        }
+        if let StorageError::Damaged { what, .. } = self { Some(what.clone()) } else { None }
     }
 
     pub(crate) fn io(
@@ -147,6 +156,26 @@ impl StorageError {
     ) -> impl Fn(std::io::Error) -> StorageError + use<> {
         let directory = directory.to_owned();
         move |source| StorageError::Io { directory: directory.clone(), action, source }
+    }
+
+    /// Converts the error of an operation that only reads.
+    pub(crate) fn reading(
+        directory: &Path,
+        action: &'static str,
+    ) -> impl Fn(std::io::Error) -> StorageError + use<> {
+        let failed = StorageError::io(directory, action);
+        move |source| failed(source).after_read()
+    }
+
+    /// Turns EIO into corruption. The caller must know that it came from a read, since a failed write harms no stored
+    /// data.
+    pub(crate) fn after_read(self) -> StorageError {
+        match self {
+            StorageError::Io { directory, action, source } if is_bad_sector(&source) => {
+                StorageError::Damaged { directory, what: format!("can't {action}: {source}") }
+            }
+            error => error,
+        }
     }
 
     pub(crate) fn corrupt(directory: &Path, what: impl Into<String>) -> StorageError {
@@ -160,17 +189,15 @@ impl StorageError {
     ) -> impl Fn(fjall::Error) -> StorageError + use<> {
         let directory = directory.to_owned();
         move |error| match error {
-            // The others are failures to decode a file.
             fjall::Error::Io(source) | fjall::Error::Storage(fjall::LsmError::Io(source))
-                if source.raw_os_error().is_some()
-                    || is_full(&source)
-                    || source.kind() == ErrorKind::NotFound =>
+                if !is_undecodable(&source) =>
             {
                 StorageError::io(&directory, action)(source)
             }
             error @ (fjall::Error::Poisoned | fjall::Error::Locked | fjall::Error::KeyspaceDeleted) => {
                 StorageError::io(&directory, action)(std::io::Error::other(error))
             }
+            // The others are failed checksums and failures to decode a file.
             error => StorageError::corrupt(&directory, format!("can't {action}: {error}")),
         }
     }

@@ -79,7 +79,7 @@ pub(crate) fn read(directory: &Path) -> Result<Option<IdentityFile>, StorageErro
     let bytes = match uncached::read(&directory.join(NAME)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io(directory, "read the identity file")(error)),
+        Err(error) => return Err(StorageError::reading(directory, "read the identity file")(error)),
     };
     let corrupt = |what: &str| StorageError::corrupt(directory, format!("its identity file {what}"));
     let text = String::from_utf8(bytes).map_err(|_| corrupt("is not text"))?;

@@ -24,6 +24,7 @@
 //! This crate knows nothing of replication or the marketplace. All functions block, so async callers use a
 //! dedicated thread.
 
+mod compat;
 mod condition;
 mod database;
 mod directory;
@@ -54,5 +55,6 @@ pub use sync::syncs;
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::error::REMEDIES;
     pub use crate::free_space::check_room;
 }

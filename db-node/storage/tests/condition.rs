@@ -95,6 +95,37 @@ fn a_scrub_finds_a_flipped_bit_in_any_file_despite_the_caches_and_the_mark_lasts
     }
 }
 
+/// Replaces a file by one whose reads fail with EIO: this process has nothing mapped at address 0.
+#[cfg(target_os = "linux")]
+fn make_unreadable(path: &Path) {
+    fs::remove_file(path).unwrap();
+    std::os::unix::fs::symlink("/proc/self/mem", path).unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_unreadable_sector_marks_the_directory_in_a_scrub_and_at_a_start() {
+    let identity = Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
+    for name in ["log/0000000000000001.sled/db", "state-2/db", "state-2/conf", "identity"] {
+        let root = tempdir().unwrap();
+        let (directory, history) = filled(root.path(), Medium::Sled);
+        make_unreadable(&root.path().join(name));
+        scrub(&directory, &history).unwrap_err();
+        assert!(directory.damage().expect(name).contains("os error 5"), "{name}");
+        drop((directory, history));
+
+        let root = tempdir().unwrap();
+        drop(filled(root.path(), Medium::Sled));
+        make_unreadable(&root.path().join(name));
+        let refused = Directory::open(root.path(), &identity).unwrap_err();
+        Directory::mark_unopened(root.path(), &refused).unwrap();
+        assert!(
+            fs::read_to_string(root.path().join("damaged")).expect(name).contains("os error 5"),
+            "{name}"
+        );
+    }
+}
+
 #[test]
 fn scrubs_beside_writes_and_purges_find_nothing_and_lose_nothing() {
     for medium in [Medium::Files, Medium::Sled] {

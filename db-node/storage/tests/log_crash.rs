@@ -244,6 +244,81 @@ fn a_crash_during_segment_deletion_loses_nothing() {
     }
 }
 
+/// The files of a log, as one pass of a copy finds them.
+fn copy_pass(root: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = fs::read_dir(root.join("log")).unwrap().map(|entry| entry.unwrap().path());
+    paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+}
+
+#[test]
+fn a_purged_segment_that_has_come_back_is_obsolete_but_a_gap_in_the_rest_is_not() {
+    let root = tempfile::tempdir().unwrap();
+    let path = |number| segment(root.path(), number);
+    // Each pass catches its last segment half written.
+    let mut passes = [1, 2, 3]
+        .map(|segments| {
+            let log = open(root.path()).unwrap();
+            while !path(segments).exists() || log.last().is_none() {
+                log.write(append([(log.last().unwrap_or(0) + 1, 1 << 20)])).unwrap();
+            }
+            copy_pass(root.path())
+        })
+        .to_vec();
+    // This one read a file while it was being written.
+    passes.push(passes[2].clone());
+    passes[3].iter_mut().for_each(|(_, bytes)| bytes[100] ^= 1);
+    let log = open(root.path()).unwrap();
+    let mut purge = LogBatch::default();
+    while !path(6).exists() {
+        if !path(4).exists() {
+            purge.purge_upto = log.last();
+        }
+        log.write(append([(log.last().unwrap() + 1, 1 << 20)])).unwrap();
+    }
+    log.write(purge.clone()).unwrap();
+    let expected = content(&log);
+    drop(log);
+    for (number, pass) in passes.iter().enumerate() {
+        assert_eq!([1, 2, 3, 4].map(|number| path(number).exists()), [false, false, false, true]);
+        pass.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+        for lost in [4, 5, 6] {
+            fs::rename(path(lost), root.path().join("kept")).unwrap();
+            refused_as_corrupt(root.path());
+            fs::rename(root.path().join("kept"), path(lost)).unwrap();
+        }
+        let log = open(root.path()).unwrap();
+        assert!(content(&log) == expected, "{number}");
+        log.verify(&mut || true).unwrap();
+        assert!(path(1).exists(), "opening deletes nothing");
+        log.write(purge.clone()).unwrap();
+    }
+}
+
+#[test]
+fn segments_with_entries_beyond_the_purge_are_not_obsolete() {
+    let [root, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let log = with_segments(other.path(), 3);
+    log.write(LogBatch { purge_upto: log.last(), ..LogBatch::default() }).unwrap();
+    log.sync().unwrap();
+    open(root.path()).unwrap().write(append([(1000, 10)])).unwrap();
+    fs::copy(segment(other.path(), 3), segment(root.path(), 3)).unwrap();
+    refused_as_corrupt(root.path());
+}
+
+#[test]
+fn a_value_that_was_removed_does_not_come_back_with_its_segment() {
+    let root = tempfile::tempdir().unwrap();
+    let log = open(root.path()).unwrap();
+    let set = |value| log.write(LogBatch { meta: vec![("vote", value)], ..LogBatch::default() }).unwrap();
+    set(Some(vec![1]));
+    let pass = copy_pass(root.path());
+    set(None);
+    log.seal().and_then(|_| log.remove_purged()).unwrap();
+    drop(log);
+    pass.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+    assert_eq!(open(root.path()).unwrap().meta("vote"), None);
+}
+
 #[test]
 fn segments_are_deleted_oldest_first_and_failures_are_retried() {
     let root = tempfile::tempdir().unwrap();

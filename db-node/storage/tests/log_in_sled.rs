@@ -208,6 +208,30 @@ fn a_crash_during_segment_creation_or_deletion_loses_nothing() {
 }
 
 #[test]
+fn a_purged_segment_that_has_come_back_is_obsolete() {
+    let root = tempdir().unwrap();
+    let log = open(root.path()).unwrap();
+    append(&log, 100);
+    log.sync().unwrap();
+    let early = copy_of(root.path());
+    drop(log);
+    let log = with_segments(root.path(), 3);
+    purge_all_but_one(&log);
+    for is_whole in [true, false] {
+        let left = copy_of(root.path());
+        let first = segment(left.path(), 1);
+        copy_into(&segment(early.path(), 1), &first);
+        if !is_whole {
+            fs::remove_file(first.join("db")).unwrap();
+        }
+        let found = open(left.path()).unwrap();
+        assert!(content(&found) == content(&log), "{is_whole}");
+        purge_all_but_one(&found);
+        assert!(!first.exists());
+    }
+}
+
+#[test]
 fn a_log_moves_into_sled_and_out_again_and_stays_small() {
     let root = tempdir().unwrap();
     let extensions = || {

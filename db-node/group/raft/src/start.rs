@@ -64,7 +64,7 @@ pub enum StartError {
         members: usize,
     },
     /// The state can't be loaded.
-    #[error("the state in {directory} can't be loaded: {why}{}", DirectoryError::ways_out(&why.to_string()))]
+    #[error("the state in {directory} can't be loaded: {why}{}", why.remedies())]
     State {
         /// The data directory.
         directory: String,
@@ -72,6 +72,7 @@ pub enum StartError {
         why: ReplicaError,
     },
     /// The log can't be loaded, or openraft rejects it.
+    // openraft turns the errors of its log into text, so only that text can tell which remedies apply.
     #[error("the log in {directory} can't be used: {why}{}", DirectoryError::ways_out(why))]
     Log {
         /// The data directory.

@@ -2,6 +2,7 @@
 
 use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
 use agora_group_replica::machine_version::{self, MachineVersion};
+use agora_storage::internal::REMEDIES;
 use agora_storage::{Log, LogBatch, StorageError};
 
 use crate::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
@@ -41,6 +42,12 @@ pub enum RestoreError {
         /// The last purged slot.
         base: u64,
     },
+}
+
+impl RestoreError {
+    pub(crate) fn remedies(&self) -> &'static str {
+        if let RestoreError::Storage(error) = self { error.remedies() } else { REMEDIES }
+    }
 }
 
 /// Loads the durable state and persists a new incarnation. If the [`machine_version`] has changed, it also

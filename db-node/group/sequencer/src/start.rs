@@ -13,7 +13,6 @@ use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::snapshot::Sink;
 use agora_group_replica::status::Publisher;
 use agora_group_replica::wal::Writer;
-use agora_storage::StorageError;
 use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -61,7 +60,7 @@ pub enum StartError {
     #[error("a group must have 1 to {max} members, including this node, with member ids below {max}", max = Config::MOST_MEMBERS)]
     Members,
     /// The log can't be restored.
-    #[error("the log in {directory} can't be used: {why}{}", StorageError::ways_out(&why.to_string()))]
+    #[error("the log in {directory} can't be used: {why}{}", why.remedies())]
     Log {
         /// The data directory.
         directory: String,
@@ -69,7 +68,7 @@ pub enum StartError {
         why: RestoreError,
     },
     /// The state can't be loaded.
-    #[error("the state in {directory} can't be loaded: {why}{}", StorageError::ways_out(&why.to_string()))]
+    #[error("the state in {directory} can't be loaded: {why}{}", why.remedies())]
     State {
         /// The data directory.
         directory: String,

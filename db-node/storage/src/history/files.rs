@@ -76,7 +76,7 @@ pub(super) fn manifest_failed(directory: &Path, error: io::Error) -> StorageErro
         io::ErrorKind::InvalidData => {
             StorageError::corrupt(directory, "a manifest of its history store does not match its checksum")
         }
-        _ => StorageError::io(directory, READ)(error),
+        _ => StorageError::reading(directory, READ)(error),
     }
 }
 

@@ -55,7 +55,7 @@ impl HistoryReader {
     }
 
     fn failed(&self, error: fjall::Error) -> StorageError {
-        let error = StorageError::history(&self.condition.path, READ)(error);
+        let error = StorageError::history(&self.condition.path, READ)(error).after_read();
         self.condition.note(&error);
         error
     }

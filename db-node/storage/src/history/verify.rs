@@ -43,7 +43,7 @@ impl Engine {
 
     fn verify_file(&self, path: &Path, expected: u128, pace: Pace<'_>) -> Result<(), StorageError> {
         let directory = &self.condition.path;
-        if checksum(path, pace).map_err(StorageError::io(directory, READ))? == expected {
+        if checksum(path, pace).map_err(StorageError::reading(directory, READ))? == expected {
             return Ok(());
         }
         let name = path.strip_prefix(directory).unwrap_or(path).display();

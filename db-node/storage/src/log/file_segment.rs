@@ -11,10 +11,10 @@ use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::segment::{Address, Contents, SEGMENT_BYTES, Segment, ignore_not_found};
+use super::segment::{Address, Contents, SEGMENT_BYTES, Segment};
 use crate::error::StorageError;
 use crate::large_file::LargeFile;
-use crate::sync::{sync_data, sync_directory};
+use crate::sync::sync_data;
 use crate::uncached::{self, Pace};
 
 /// The file grows by this much when less than half of it is left, so that regular syncs make the new length
@@ -46,7 +46,7 @@ impl FileSegment {
     }
 
     pub(super) fn open(address: Address) -> Result<FileSegment, StorageError> {
-        let failed = StorageError::io(&address.data_dir, "read the log");
+        let failed = StorageError::reading(&address.data_dir, "read the log");
         Self::new(address, &mut File::options()).map_err(failed)
     }
 
@@ -87,13 +87,12 @@ impl Segment for FileSegment {
 
     fn reread(&self, pace: Pace<'_>) -> Result<Vec<u8>, StorageError> {
         let mut bytes = Vec::new();
-        uncached::copy(&self.address.path(), &mut bytes, pace)
-            .map_err(self.address.failed("read the log"))?;
+        uncached::copy(&self.address.path(), &mut bytes, pace).map_err(self.address.read_failed())?;
         Ok(bytes)
     }
 
     fn contents(&self) -> Result<Contents, StorageError> {
-        let bytes = fs::read(self.address.path()).map_err(self.address.failed("read the log"))?;
+        let bytes = fs::read(self.address.path()).map_err(self.address.read_failed())?;
         Ok(Contents { bytes, durable: 0 })
     }
 
@@ -149,7 +148,7 @@ impl Segment for FileSegment {
             io::ErrorKind::UnexpectedEof => {
                 StorageError::corrupt(&self.address.data_dir, "its log is truncated")
             }
-            _ => self.address.failed("read the log")(error),
+            _ => self.address.read_failed()(error),
         })?;
         Ok(bytes)
     }
@@ -163,9 +162,7 @@ impl Segment for FileSegment {
     }
 
     fn remove(&self) -> Result<(), StorageError> {
-        let removed = ignore_not_found(fs::remove_file(self.address.path()));
-        removed.map_err(self.address.failed("remove a segment of the log"))?;
-        sync_directory(&self.address.directory)?;
+        self.address.remove()?;
         // It must not shrink before the unlink is durable, since a crash could bring it back.
         if let Ok(file) = self.file.try_clone() {
             self.removed.get_or_init(|| LargeFile(file));

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeBounds};
 
-use super::ops::{self, Op};
+use super::ops::{self, Op, ReplayError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Location {
@@ -70,12 +70,12 @@ impl Index {
     }
 
     /// The index at the start of the oldest remaining segment.
-    pub(super) fn begin(purged: Option<u64>, bounds: Option<(u64, u64)>) -> Result<Index, String> {
+    pub(super) fn begin(purged: Option<u64>, bounds: Option<(u64, u64)>) -> Result<Index, ReplayError> {
         let (first, last) = bounds.unwrap_or((1, 0));
         let count = last.checked_add(1).and_then(|end| end.checked_sub(first));
         let count =
             count.and_then(|count| usize::try_from(count).ok()).filter(|count| *count < POSITIONS_MAX);
-        let count = count.ok_or("its log begins with impossible bounds")?;
+        let count = count.ok_or(ReplayError::ImpossibleBounds)?;
         let locations = std::iter::repeat_n(DELETED, count).collect();
         Ok(Index { purged, first, locations, meta: BTreeMap::new() })
     }
@@ -86,12 +86,14 @@ impl Index {
         op: Op<'_>,
         payload: &[u8],
         (segment, offset): (u64, u64),
-    ) -> Result<(), String> {
+    ) -> Result<(), ReplayError> {
         match op {
             Op::Summary { purged, bounds } => {
                 if (purged, bounds) != (self.purged, self.first().zip(self.last())) {
-                    return Err("a segment of its log does not follow the one before".into());
+                    return Err(ReplayError::DoesNotFollow);
                 }
+                // All current values follow. An incomplete copy of the previous segment may have missed a removal.
+                self.meta.clear();
             }
             Op::Meta { name, value: Some(value) } => {
                 self.meta.insert(name.to_owned(), value.to_vec());
@@ -114,10 +116,10 @@ impl Index {
         Ok(())
     }
 
-    fn append(&mut self, position: u64, location: Location) -> Result<(), String> {
+    fn append(&mut self, position: u64, location: Location) -> Result<(), ReplayError> {
         let next = self.last().max(self.purged).map(|last| last + 1);
         if let Some(next) = next.filter(|next| *next != position) {
-            return Err(format!("log position {position} is found where {next} is next"));
+            return Err(ReplayError::OutOfOrder { position, next });
         }
         if self.locations.is_empty() {
             self.first = position;

@@ -63,8 +63,8 @@ struct Inner {
     /// The medium of new segments.
     medium: Medium,
     segments: Mutex<Segments>,
-    /// Serializes the deletion of segments.
-    removing: Mutex<()>,
+    /// Serializes the deletion of segments. It holds the obsolete ones that recovery has skipped.
+    removing: Mutex<Vec<Address>>,
 }
 
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl Log {
         let (active, end) = begin_segment(address, &index)?;
         let all = BTreeMap::from([(1, Arc::clone(&active))]);
         let segments = Segments { index, all, active, end, durable: end, failed: false, high_water: None };
-        Ok(Log::new(directory, lock, segments, medium))
+        Ok(Log::new(directory, lock, segments, Vec::new(), medium))
     }
 
     /// Recovers an existing log. New segments use `medium`.
@@ -104,12 +104,18 @@ impl Log {
         lock: Arc<DirectoryLock>,
         medium: Medium,
     ) -> Result<Log, StorageError> {
-        let segments = recover::recover(&directory, &lock.path)?;
-        Ok(Log::new(directory, lock, segments, medium))
+        let (segments, obsolete) = recover::recover(&directory, &lock.path)?;
+        Ok(Log::new(directory, lock, segments, obsolete, medium))
     }
 
-    fn new(directory: PathBuf, lock: Arc<DirectoryLock>, segments: Segments, medium: Medium) -> Log {
-        let (segments, removing) = (Mutex::new(segments), Mutex::default());
+    fn new(
+        directory: PathBuf,
+        lock: Arc<DirectoryLock>,
+        segments: Segments,
+        obsolete: Vec<Address>,
+        medium: Medium,
+    ) -> Log {
+        let (segments, removing) = (Mutex::new(segments), Mutex::new(obsolete));
         Log { inner: Arc::new(Inner { directory, lock, medium, segments, removing }) }
     }
 
@@ -132,9 +138,9 @@ impl Log {
         let ops = frame::payload(&frame);
         for op in ops::read(ops) {
             // These cannot fail: `encode` validated the batch.
-            let op = op.map_err(|why| self.corrupt(&why))?;
+            let op = op.map_err(|why| self.corrupt(&why.to_string()))?;
             let at = (number, end + frame::HEADER_BYTES as u64);
-            segments.index.apply(op, ops, at).map_err(|why| self.corrupt(&why))?;
+            segments.index.apply(op, ops, at).map_err(|why| self.corrupt(&why.to_string()))?;
         }
         segments.end += frame.len() as u64;
         drop(segments);
@@ -212,7 +218,11 @@ impl Log {
     /// caller, except for one sync in sled.
     #[doc(hidden)]
     pub fn remove_purged(&self) -> Result<(), StorageError> {
-        let _removing = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut obsolete = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
+        while let Some(address) = obsolete.last() {
+            self.inner.lock.condition.unless_deleted(|| address.remove())?;
+            obsolete.pop();
+        }
         let segments = self.segments();
         let needed =
             segments.index.first_segment().unwrap_or(segments.active.number()).min(segments.active.number());

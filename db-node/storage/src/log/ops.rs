@@ -10,6 +10,21 @@ const PURGE: u8 = b'p';
 const END: u8 = b'e';
 const MARGIN: u8 = b'z';
 
+/// Why a frame with a valid checksum can't be replayed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ReplayError {
+    #[error("a frame of its log has malformed content")]
+    Malformed,
+    #[error("its log does not begin with a summary")]
+    NoSummary,
+    #[error("its log begins with impossible bounds")]
+    ImpossibleBounds,
+    #[error("a segment of its log does not follow the one before")]
+    DoesNotFollow,
+    #[error("log position {position} is found where {next} is next")]
+    OutOfOrder { position: u64, next: u64 },
+}
+
 /// A decoded operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Op<'a> {
@@ -81,7 +96,7 @@ fn put_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Decodes a payload, stopping after the first error.
-pub(super) fn read(payload: &[u8]) -> impl Iterator<Item = Result<Op<'_>, String>> {
+pub(super) fn read(payload: &[u8]) -> impl Iterator<Item = Result<Op<'_>, ReplayError>> {
     let mut reader = Reader { payload, at: 0 };
     std::iter::from_fn(move || {
         if reader.at == payload.len() {
@@ -91,7 +106,7 @@ pub(super) fn read(payload: &[u8]) -> impl Iterator<Item = Result<Op<'_>, String
         if op.is_none() {
             reader.at = payload.len();
         }
-        Some(op.ok_or_else(|| "a frame of its log has malformed content".to_owned()))
+        Some(op.ok_or(ReplayError::Malformed))
     })
 }
 

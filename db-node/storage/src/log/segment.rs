@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
+use crate::sync::sync_directory;
 use crate::uncached::Pace;
 
 /// A segment takes no more frames once it has this many bytes.
@@ -88,7 +89,7 @@ impl Medium {
 impl Address {
     /// Lists a log's segments in order.
     pub(super) fn list(directory: &Path, data_dir: &Path) -> Result<Vec<Address>, StorageError> {
-        let failed = StorageError::io(data_dir, "read the log's directory");
+        let failed = StorageError::reading(data_dir, "read the log's directory");
         let mut all = Vec::new();
         for entry in fs::read_dir(directory).map_err(&failed)? {
             let path = entry.map_err(&failed)?.path();
@@ -123,6 +124,20 @@ impl Address {
 
     pub(super) fn failed(&self, action: &'static str) -> impl Fn(std::io::Error) -> StorageError {
         move |source| StorageError::io(&self.data_dir, action)(source)
+    }
+
+    pub(super) fn read_failed(&self) -> impl Fn(std::io::Error) -> StorageError {
+        move |source| StorageError::reading(&self.data_dir, "read the log")(source)
+    }
+
+    /// Deletes the segment's files durably.
+    pub(super) fn remove(&self) -> Result<(), StorageError> {
+        let removed = match self.medium {
+            Medium::Files => fs::remove_file(self.path()),
+            Medium::Sled => fs::remove_dir_all(self.path()),
+        };
+        ignore_not_found(removed).map_err(self.failed("remove a segment of the log"))?;
+        sync_directory(&self.directory)
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::segment::{Address, Contents, SEGMENT_BYTES, Segment, ignore_not_found};
 use crate::database::{Database, LOG, PIECE_BYTES};
 use crate::error::StorageError;
-use crate::sync::{sync_all, sync_data, sync_directory};
+use crate::sync::{sync_all, sync_data};
 use crate::sync_window::Write;
 use crate::uncached::{self, Pace};
 
@@ -62,7 +62,7 @@ impl Watermark {
     }
 
     fn open(address: &Address) -> Result<Option<Watermark>, StorageError> {
-        let failed = address.failed("read the log");
+        let failed = address.read_failed();
         let file = match File::options().read(true).write(true).open(address.path().join(WATERMARK)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file.map_err(&failed)?,
@@ -89,13 +89,6 @@ impl Watermark {
 fn integrity_error(address: &Address) -> StorageError {
     let what = format!("segment {:016x} of its log fails its integrity check", address.number);
     StorageError::corrupt(&address.data_dir, what)
-}
-
-/// Deletes a segment directory that has no watermark.
-pub(super) fn remove_leftovers(address: &Address) -> Result<(), StorageError> {
-    ignore_not_found(fs::remove_dir_all(address.path()))
-        .map_err(address.failed("remove a segment of the log"))?;
-    sync_directory(&address.directory)
 }
 
 impl SledSegment {
@@ -244,6 +237,6 @@ impl Segment for SledSegment {
         let removed = ignore_not_found(fs::remove_file(path.join(WATERMARK)));
         let durable = removed.and_then(|()| ignore_not_found(File::open(&path).and_then(|it| sync_all(&it))));
         durable.map_err(self.address.failed("remove a segment of the log"))?;
-        remove_leftovers(&self.address)
+        self.address.remove()
     }
 }

@@ -82,7 +82,7 @@ fn part_path(generation: &Path, index: usize) -> PathBuf {
 
 /// Reads a generation's manifest from the disk.
 pub(super) fn verify_manifest(generation: &Path, directory: &Path) -> Result<(), StorageError> {
-    let failed = StorageError::io(directory, "read the state");
+    let failed = StorageError::reading(directory, "read the state");
     let manifest = Part::open(&generation.join(MANIFEST)).map_err(&failed)?;
     manifest.evict();
     if manifest.has(SINGLE_FILE_MAGIC).map_err(failed)? {
@@ -94,7 +94,7 @@ pub(super) fn verify_manifest(generation: &Path, directory: &Path) -> Result<(),
 impl Checkpoint {
     /// `None` if the generation has no manifest.
     pub(super) fn open(generation: &Path, directory: &Path) -> Result<Option<Checkpoint>, StorageError> {
-        let failed = StorageError::io(directory, "open the state");
+        let failed = StorageError::reading(directory, "open the state");
         let open = |path: &Path| match Part::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             opened => opened.map(Some).map_err(&failed),

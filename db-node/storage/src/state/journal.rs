@@ -294,7 +294,7 @@ impl Journal {
 
     /// Reads and verifies the first `pieces` pieces.
     fn read(&self, pieces: u64) -> Result<Vec<u8>, StorageError> {
-        let failed = StorageError::io(&self.directory, "read the state");
+        let failed = StorageError::reading(&self.directory, "read the state");
         // Both are upper bounds on the size, unless the journal is corrupt.
         let most =
             pieces.saturating_mul(PIECE_BYTES as u64).saturating_add(self.bulk.bytes().map_err(&failed)?);

@@ -99,7 +99,7 @@ enum Failure {
 impl Failure {
     fn of(self, directory: &Path) -> StorageError {
         match self {
-            Failure::Io(error) => StorageError::io(directory, "read the state")(error),
+            Failure::Io(error) => StorageError::reading(directory, "read the state")(error),
             Failure::Corrupt => StorageError::corrupt(directory, "its state fails its integrity check"),
         }
     }

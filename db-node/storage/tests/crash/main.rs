@@ -1,8 +1,9 @@
-//! Tests that start this program again as a child, and kill it while it writes.
+//! Tests that start this program again as a child, and kill it while it writes, or that use up its open files.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 mod install;
 mod log;
+mod open_files;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agora_machine::CorruptRecord;
 use agora_storage::StorageError;
+use agora_storage::internal::REMEDIES;
 
 /// An error of a replica.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -20,6 +21,14 @@ pub enum ReplicaError {
     /// The records to install could not be read.
     #[error("the records to install can't be read: {0}")]
     Unreadable(String),
+}
+
+impl ReplicaError {
+    /// As [`StorageError::remedies`].
+    #[doc(hidden)]
+    pub fn remedies(&self) -> &'static str {
+        if let ReplicaError::Storage(error) = self { error.remedies() } else { REMEDIES }
+    }
 }
 
 impl From<StorageError> for ReplicaError {

@@ -45,8 +45,7 @@ impl HistoryFailure {
 
     /// The cause and the remedy.
     pub fn describe(&self) -> String {
-        let text = self.0.to_string();
-        format!("{text}{}", StorageError::ways_out(&text))
+        format!("{}{}", self.0, self.0.remedies())
     }
 }
 
