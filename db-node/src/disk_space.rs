@@ -9,7 +9,6 @@ use std::time::Duration;
 use agora_group::GroupHandle;
 use agora_group::internal::needed_bytes;
 use agora_process::Admission;
-use agora_proto::SNAPSHOT_PROGRESS;
 use agora_proto::alarm::Kind;
 use tokio::sync::watch;
 
@@ -108,7 +107,7 @@ pub(crate) async fn watch_room_to_catch_up(directory: PathBuf, group: GroupHandl
             group.retention().set_snapshot_bytes(bytes);
             group.retention().set_budget(space.log_budget(bytes).min(limit));
             // A snapshot that is arriving uses the very space that was kept for it.
-            if !group.protocol_status().not_ready_because.is_some_and(|why| why.contains(SNAPSHOT_PROGRESS)) {
+            if group.snapshot_progress().is_none() {
                 group.alarms().set(Kind::NoRoom, lack.filter(|_| group.members().members.len() > 1));
             }
         }

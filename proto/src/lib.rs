@@ -121,10 +121,6 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 #[doc(hidden)]
 pub const WITNESS_HEADER: &str = "agora-witness";
 
-/// In the reason why a node is not ready, this precedes the progress of a snapshot that it is receiving.
-#[doc(hidden)]
-pub const SNAPSHOT_PROGRESS: &str = "; snapshot: ";
-
 /// Builds a `#[non_exhaustive]` message outside this crate. The fields that are left out have their defaults.
 #[doc(hidden)]
 #[macro_export]

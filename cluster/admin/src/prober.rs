@@ -200,6 +200,13 @@ impl Prober {
         }
     }
 
+    /// A count that grows while a node receives or installs a snapshot.
+    #[doc(hidden)]
+    pub async fn snapshot_progress(&self, role: Role, address: &HostPort) -> Option<u64> {
+        let mut client = AlarmsClient::new(self.channel(role, address).ok()?);
+        call(PROBE_TIMEOUT, client.list(ListRequest::default())).await.ok()?.ok()?.snapshot_progress
+    }
+
     /// A group member's status, `None` from any other process that is ready, or why there is neither.
     #[doc(hidden)]
     pub async fn report(

@@ -148,6 +148,8 @@ pub(crate) struct Process {
     /// Suppresses automatic restarts. Set by a stop request, even if it was down already, and cleared by a
     /// start.
     pub held_down: AtomicBool,
+    /// Whether it missed the deadline of the latest wait for its readiness.
+    pub is_late: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -168,6 +170,7 @@ impl Process {
             closed,
             stopped_as: Mutex::default(),
             held_down: false.into(),
+            is_late: false.into(),
         }
     }
 

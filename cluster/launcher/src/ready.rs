@@ -1,12 +1,12 @@
 //! Waits until all processes are ready, or enough of them to serve.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agora_admin::ClusterError;
 use agora_admin::internal::{Alarm, ClusterStatus};
 use agora_process::Role;
-use agora_proto::SNAPSHOT_PROGRESS;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
@@ -63,6 +63,13 @@ impl Cluster {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// The processes that missed the deadline of their latest wait.
+    #[doc(hidden)]
+    pub fn late(&self) -> Vec<String> {
+        let late = self.local().into_iter().filter(|process| process.is_late.load(Ordering::Relaxed));
+        late.map(|process| process.spec.name.clone()).collect()
     }
 
     /// Returns once there are lasting alarms, and they explain each running process that is not ready. Waiting any
@@ -199,7 +206,9 @@ impl Cluster {
         loop {
             let poll_until = timer.deadline.min(Instant::now() + POLL_INTERVAL_MAX);
             let Some(why) = self.wait_for_one(process, poll_until).await? else { return Ok(()) };
-            if timer.has_expired(&why, Instant::now()) {
+            let progress =
+                self.inner.prober.snapshot_progress(process.spec.role, &process.spec.address).await;
+            if timer.has_expired(progress, Instant::now()) {
                 return Err(ClusterError::NotReady { waited: within, missing: vec![why] });
             }
         }
@@ -220,8 +229,10 @@ impl Cluster {
                 _ = &mut died => return Err(died_at_start(process)),
                 probed = self.inner.prober.serves_shop(process.spec.role, &process.spec.address) => probed,
             };
+            let is_late = probed.is_err() && Instant::now() >= deadline;
+            process.is_late.store(is_late, Ordering::Relaxed);
             let Err(why) = probed else { return Ok(None) };
-            if Instant::now() >= deadline {
+            if is_late {
                 return Ok(Some(format!("{}: {why}", process.spec.name)));
             }
             tokio::time::sleep((began.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
@@ -233,19 +244,17 @@ impl Cluster {
 struct CatchUpTimer {
     within: Duration,
     deadline: Instant,
-    progress: String,
+    progress: Option<u64>,
 }
 
 impl CatchUpTimer {
     fn new(within: Duration) -> CatchUpTimer {
-        CatchUpTimer { within, deadline: Instant::now() + within, progress: String::new() }
+        CatchUpTimer { within, deadline: Instant::now() + within, progress: None }
     }
 
-    fn has_expired(&mut self, why_not_ready: &str, now: Instant) -> bool {
-        if let Some((_, progress)) = why_not_ready.split_once(SNAPSHOT_PROGRESS)
-            && progress != self.progress
-        {
-            (self.deadline, self.progress) = (now + self.within, progress.into());
+    fn has_expired(&mut self, progress: Option<u64>, now: Instant) -> bool {
+        if progress.is_some() && progress != self.progress {
+            (self.deadline, self.progress) = (now + self.within, progress);
         }
         now >= self.deadline
     }
@@ -272,10 +281,10 @@ mod tests {
     fn only_the_progress_of_a_snapshot_extends_a_catch_up() {
         let mut timer = CatchUpTimer::new(Duration::from_secs(10));
         let start = timer.deadline - timer.within;
-        let mut at = |seconds, why: &str| timer.has_expired(why, start + Duration::from_secs(seconds));
-        assert!(!at(9, &format!("slot 1{SNAPSHOT_PROGRESS}received 1 MiB")));
-        assert!(!at(18, &format!("slot 1{SNAPSHOT_PROGRESS}received 2 MiB")));
-        assert!(!at(27, &format!("slot 2{SNAPSHOT_PROGRESS}received 2 MiB")));
-        assert!(at(28, "slot 3"));
+        let mut at = |seconds, progress| timer.has_expired(progress, start + Duration::from_secs(seconds));
+        assert!(!at(9, Some(1)));
+        assert!(!at(18, Some(2)));
+        assert!(!at(27, Some(2)));
+        assert!(at(28, None));
     }
 }

@@ -258,7 +258,7 @@ async fn announcement(
     }
     let ready = match out {
         Some(role) => format!("The {} can't serve (`agora health` says what to do)", tier_name(role)),
-        None => readiness(&status.processes, missing),
+        None => readiness(&status.processes, missing, &cluster.late()),
     };
     let mut lines = vec![format!("{ready}, after {:.1} s.\n", took.as_secs_f64())];
     for (what, at) in [
@@ -307,12 +307,16 @@ async fn announcement(
 ///
 /// A running process that passed the wait counts as ready whatever a later probe says: a healthy node is briefly
 /// not ready during an epoch change, as when the last member joins.
-fn readiness(processes: &[ProcessStatus], missing: &[ClusterError]) -> String {
+fn readiness(processes: &[ProcessStatus], missing: &[ClusterError], timed_out: &[String]) -> String {
+    let has_died = |process: &ProcessStatus| {
+        missing.iter().any(|it| matches!(it, ClusterError::DiedAtStart { name, .. } if *name == process.name))
+    };
     let is_late = |process: &&ProcessStatus| {
         !process.ready
             && (!process.up
                 || process.lasting_alarm().is_some()
-                || missing.iter().any(|failure| concerns(failure, &process.name)))
+                || has_died(process)
+                || timed_out.contains(&process.name))
     };
     let here = || processes.iter().filter(|process| process.condition != Condition::Elsewhere);
     let late: Vec<&str> = here().filter(is_late).map(|process| process.name.as_str()).collect();
@@ -324,17 +328,6 @@ fn readiness(processes: &[ProcessStatus], missing: &[ClusterError]) -> String {
             here().count(),
             late.join(", ")
         ),
-    }
-}
-
-/// Whether a startup failure is about this process.
-fn concerns(failure: &ClusterError, process: &str) -> bool {
-    match failure {
-        ClusterError::DiedAtStart { name, .. } => name == process,
-        ClusterError::NotReady { missing, .. } => {
-            missing.iter().any(|line| line.starts_with(&format!("{process}: ")))
-        }
-        _ => false,
     }
 }
 
@@ -376,12 +369,11 @@ mod tests {
             node.ready = ready;
             node
         });
-        assert_eq!(readiness(&nodes, &[]), "2 processes are ready");
+        assert_eq!(readiness(&nodes, &[], &[]), "2 processes are ready");
         let partial = "1 of 2 processes are ready, without customer-2";
-        let missing = vec!["customer-2: not listening yet".to_owned()];
-        assert_eq!(readiness(&nodes, &[ClusterError::NotReady { waited: READY_WITHIN, missing }]), partial);
+        assert_eq!(readiness(&nodes, &[], &["customer-2".into()]), partial);
         nodes[1].set_condition(Condition::Dead);
-        assert_eq!(readiness(&nodes, &[]), partial);
+        assert_eq!(readiness(&nodes, &[], &[]), partial);
     }
 
     #[test]

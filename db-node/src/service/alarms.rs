@@ -9,12 +9,12 @@ use super::Service;
 
 const REQUEST_BYTES_MAX: usize = 1024;
 
-pub(crate) struct AlarmService(agora_group::internal::Alarms);
+pub(crate) struct AlarmService(agora_group::GroupHandle);
 
 impl Service {
     /// The `Alarms` service of the same node.
     pub(crate) fn alarms(&self) -> AlarmsServer<AlarmService> {
-        AlarmsServer::new(AlarmService(self.shared.group.alarms().clone()))
+        AlarmsServer::new(AlarmService(self.shared.group.clone()))
             .max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 }
@@ -22,6 +22,9 @@ impl Service {
 #[tonic::async_trait]
 impl Alarms for AlarmService {
     async fn list(&self, _: Request<ListRequest>) -> Result<Response<ListReply>, Status> {
-        Ok(Response::new(message!(ListReply { alarms: self.0.list() })))
+        Ok(Response::new(message!(ListReply {
+            alarms: self.0.alarms().list(),
+            snapshot_progress: self.0.snapshot_progress()
+        })))
     }
 }

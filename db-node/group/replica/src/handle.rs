@@ -18,6 +18,7 @@ use crate::membership::{Changed, Members, MembershipChange};
 use crate::news::{News, NewsFollower};
 use crate::retention::Retention;
 use crate::runtime;
+use crate::snapshot::Progress;
 use crate::status::{GroupStatus, Protocol, Publisher};
 
 /// Pending checksum requests. They run one at a time, because each scans the whole state on a blocking thread
@@ -148,6 +149,7 @@ pub struct GroupHandle {
     diagnostics: watch::Receiver<Diagnostics>,
     alarms: Alarms,
     retention: Retention,
+    incoming: Progress,
     clock: LogClock,
     news: News,
     snapshot: Option<TakeSnapshot>,
@@ -178,6 +180,7 @@ impl GroupHandle {
             diagnostics: watch::Sender::default().subscribe(),
             alarms: Alarms::default(),
             retention: Retention::default(),
+            incoming: Progress::default(),
             clock: LogClock::default(),
             news: News::default(),
             snapshot: None,
@@ -200,10 +203,17 @@ impl GroupHandle {
         GroupHandle { resize: Some(resize), ..self }
     }
 
-    /// Shares the alarms and the retention with the protocol.
+    /// Shares the alarms, the retention and the progress of a snapshot with the protocol.
     #[doc(hidden)]
     pub fn with_controls(self, publisher: &Publisher) -> Self {
-        GroupHandle { alarms: publisher.alarms().clone(), retention: publisher.retention.clone(), ..self }
+        let (retention, incoming) = (publisher.retention.clone(), publisher.snapshot.clone());
+        GroupHandle { alarms: publisher.alarms().clone(), retention, incoming, ..self }
+    }
+
+    /// While the member receives or installs a snapshot, a count of bytes that grows as it advances.
+    #[doc(hidden)]
+    pub fn snapshot_progress(&self) -> Option<u64> {
+        self.incoming.bytes()
     }
 
     #[doc(hidden)]

@@ -110,7 +110,7 @@ pub struct Publisher {
     diagnostics: watch::Sender<Diagnostics>,
     links: Links,
     directory: String,
-    snapshot: Progress,
+    pub(crate) snapshot: Progress,
     clock: LogClock,
     pub(crate) retention: Retention,
 }

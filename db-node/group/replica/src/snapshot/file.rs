@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agora_machine::Record;
-use agora_proto::{SNAPSHOT_PROGRESS, snapshot as pb};
+use agora_proto::snapshot as pb;
 use agora_storage::StorageError;
 use parking_lot::Mutex;
 use prost::Message;
@@ -147,13 +147,19 @@ impl Progress {
         self.refusal.lock().as_ref().filter(|(_, at)| at.elapsed() < REFUSAL_TTL).map(|(why, _)| why.clone())
     }
 
+    /// The bytes received plus the bytes installed, while a snapshot is in flight.
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        let counters = self.counters.lock().upgrade()?;
+        Some(counters.received.load(Ordering::Relaxed) + counters.loaded.load(Ordering::Relaxed))
+    }
+
     /// A suffix for the reason why the node is not ready.
     pub fn describe(&self) -> Option<String> {
         let counters = self.counters.lock().upgrade()?;
         let [received, loaded] = [&counters.received, &counters.loaded].map(|it| it.load(Ordering::Relaxed));
         Some(match loaded {
-            0 => format!("{SNAPSHOT_PROGRESS}received {} MiB", received >> 20),
-            _ => format!("{SNAPSHOT_PROGRESS}installed {} of {} MiB", loaded >> 20, received >> 20),
+            0 => format!("; snapshot: received {} MiB", received >> 20),
+            _ => format!("; snapshot: installed {} of {} MiB", loaded >> 20, received >> 20),
         })
     }
 }
@@ -161,6 +167,21 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_has_progress_only_while_its_file_exists() {
+        let (root, progress) = (tempfile::tempdir().unwrap(), Progress::default());
+        assert_eq!(progress.bytes(), None);
+        let file = SnapshotFile::new(root.path(), progress.clone());
+        progress.follow(&file.counters);
+        std::fs::write(&file.path, [0; 5]).unwrap();
+        file.counters.received.store(5, Ordering::Relaxed);
+        assert_eq!(progress.bytes(), Some(5));
+        file.records().unwrap().for_each(drop);
+        assert_eq!(progress.bytes(), Some(10));
+        drop(file);
+        assert_eq!(progress.bytes(), None);
+    }
 
     #[test]
     fn records_round_trip_and_corruption_is_an_error() {
