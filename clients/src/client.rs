@@ -152,6 +152,12 @@ impl<R: Role> Client<R> {
         self.transport.refused_certificate()
     }
 
+    /// Whether the call that gave up last was refused because payments are down.
+    #[cfg(feature = "cli")]
+    pub(crate) fn found_payments_down(&self) -> bool {
+        self.transport.found_payments_down()
+    }
+
     /// Creates an account and returns its id. Does not log in.
     ///
     /// # Errors

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::compat;
+
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
@@ -114,9 +116,16 @@ pub(crate) struct Problem {
     pub detail: String,
     pub code: String,
     pub field: Option<String>,
+    pub service: Option<String>,
 }
 
 impl Problem {
+    pub(crate) fn are_payments_down(&self) -> bool {
+        self.service
+            .as_ref()
+            .map_or_else(|| compat::says_payments_are_down(&self.detail), |it| it == "financial")
+    }
+
     /// Returns an empty problem if the body is malformed.
     pub(crate) fn read(body: &[u8]) -> Self {
         serde_json::from_slice(body).unwrap_or_default()

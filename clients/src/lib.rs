@@ -38,6 +38,7 @@ mod buyer;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod client;
+mod compat;
 mod error;
 mod events;
 pub mod model;

@@ -568,6 +568,12 @@ async fn a_purchase_says_that_payments_are_down() {
     };
     says(vec![down.clone(), Step::Hang], "Payments are down. It may or may not").await;
     says(vec![down.retry_after(RETRY_AFTER_S)], "Payments are down. Nothing was bought").await;
+    let of = |service| {
+        let body = format!(r#"{{"code":"unavailable","detail":"other words","service":{service}}}"#);
+        Step::status(503, &body).retry_after(RETRY_AFTER_S)
+    };
+    says(vec![of(r#""financial""#)], "Payments are down. Nothing was bought").await;
+    says(vec![of("null")], "`agora status` shows what is down").await;
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@ pub struct Problem {
     code: Cow<'static, str>,
     detail: String,
     field: Option<String>,
+    service: Option<&'static str>,
     retry_after: Option<Duration>,
 }
 
@@ -49,6 +50,9 @@ pub struct ProblemBody {
     /// The invalid field, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
+    /// `financial`, if the code is `unavailable` because payments are down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service: Option<String>,
 }
 
 impl Problem {
@@ -59,13 +63,21 @@ impl Problem {
             code: Cow::Owned(code.text()),
             detail: detail.into(),
             field: None,
+            service: None,
             retry_after: matches!(code, Code::RateLimited | Code::Unavailable).then_some(RETRY_AFTER),
         }
     }
 
     /// A problem whose code is not a database [`Code`].
     fn of_http(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
-        Problem { status, code: Cow::Borrowed(code), detail: detail.into(), field: None, retry_after: None }
+        Problem {
+            status,
+            code: Cow::Borrowed(code),
+            detail: detail.into(),
+            field: None,
+            service: None,
+            retry_after: None,
+        }
     }
 
     /// `invalid_field`.
@@ -81,6 +93,11 @@ impl Problem {
     /// `unavailable`: nothing happened, and the client may retry.
     pub fn unavailable(detail: impl Into<String>) -> Self {
         Problem::new(Code::Unavailable, detail)
+    }
+
+    /// `unavailable`, because of the financial service.
+    pub(crate) fn payments_down(detail: impl Into<String>) -> Self {
+        Problem { service: Some("financial"), ..Problem::unavailable(detail) }
     }
 
     /// `purchase_failed`: the key has used up its attempts. Not `unavailable`, which clients retry with the
@@ -199,6 +216,7 @@ impl Problem {
             detail: self.detail,
             code: self.code.into_owned(),
             field: self.field,
+            service: self.service.map(String::from),
         }
     }
 

@@ -92,6 +92,11 @@ impl<P: Program> Executor<P> {
             {
                 CliError::BadCertificate(error)
             }
+            CliError::Call(error @ (Error::Unavailable(_) | Error::OutcomeUnknown(_)))
+                if self.client.found_payments_down() =>
+            {
+                CliError::PaymentsDown(error)
+            }
             error => error,
         })
     }

@@ -24,6 +24,9 @@ pub(super) enum CliError {
     /// An [`Error::Unavailable`] caused by the server's certificate.
     #[error(transparent)]
     BadCertificate(Error),
+    /// An [`Error::Unavailable`] or [`Error::OutcomeUnknown`] caused by the financial service.
+    #[error(transparent)]
+    PaymentsDown(Error),
     /// A problem with the arguments or the environment. The message includes the remedy.
     #[error("{0}")]
     Local(String),
@@ -51,7 +54,7 @@ impl CliError {
             CliError::Call(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::BadAnswer(_)) => {
                 UNAVAILABLE
             }
-            CliError::BadCertificate(_) | CliError::Unfinished(_) => UNAVAILABLE,
+            CliError::BadCertificate(_) | CliError::PaymentsDown(_) | CliError::Unfinished(_) => UNAVAILABLE,
             CliError::NotWritten(_) => NOT_WRITTEN,
             CliError::Interrupted { .. } => INTERRUPTED,
         }
@@ -60,7 +63,8 @@ impl CliError {
     /// The idempotency key to retry with, if the outcome is unknown.
     pub fn key(&self) -> Option<&str> {
         match self {
-            CliError::Call(Error::OutcomeUnknown(failure)) => failure.key.as_deref(),
+            CliError::Call(Error::OutcomeUnknown(failure))
+            | CliError::PaymentsDown(Error::OutcomeUnknown(failure)) => failure.key.as_deref(),
             CliError::Call(error @ Error::Refused { repeated, .. }) if error.may_have_happened() => {
                 repeated.as_deref()
             }
@@ -74,10 +78,12 @@ impl CliError {
         error["code"] = match self {
             CliError::Call(Error::Refused { code, .. }) => code.as_str().into(),
             CliError::Call(Error::Unavailable(failure)) => failure.code.unwrap_or("unavailable").into(),
-            CliError::Call(Error::OutcomeUnknown(_)) | CliError::Unfinished(_) => "outcome_unknown".into(),
+            CliError::Call(Error::OutcomeUnknown(_))
+            | CliError::PaymentsDown(Error::OutcomeUnknown(_))
+            | CliError::Unfinished(_) => "outcome_unknown".into(),
             CliError::Call(Error::BadAnswer(_)) => "bad_answer".into(),
             CliError::Call(Error::Configuration(_)) | CliError::Local(_) => "usage".into(),
-            CliError::BadCertificate(_) => "unavailable".into(),
+            CliError::BadCertificate(_) | CliError::PaymentsDown(_) => "unavailable".into(),
             CliError::BadFile { .. } => "invalid_file".into(),
             CliError::NotLoggedIn => "missing_token".into(),
             CliError::NotWritten(_) => "not_written".into(),

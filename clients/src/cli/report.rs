@@ -46,9 +46,6 @@ fn in_one_line(error: &clap::Error) -> String {
     wrong.trim_start_matches("error: ").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// How frontends word it. The code is `unavailable` whichever service is down.
-const PAYMENTS_DOWN: &str = "the financial service is unavailable";
-
 /// Suggests the user's next step.
 fn hint(error: &CliError, metadata: &Metadata) -> Option<String> {
     let name = metadata.name;
@@ -61,9 +58,7 @@ fn hint(error: &CliError, metadata: &Metadata) -> Option<String> {
         CliError::Call(Error::Unavailable(failure)) if failure.code == Some("rate_limited") => {
             Some("Nothing was done. Try again later.".to_owned())
         }
-        CliError::Call(Error::Unavailable(failure) | Error::OutcomeUnknown(failure))
-            if failure.reason.contains(PAYMENTS_DOWN) =>
-        {
+        CliError::PaymentsDown(_) => {
             let unchanged = "Nothing was bought, and the cart is unchanged. Try again later.";
             Some(format!("Payments are down. {}", error.key().map_or(unchanged.to_owned(), retry_hint)))
         }

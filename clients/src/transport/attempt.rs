@@ -44,6 +44,8 @@ pub(crate) enum Fault {
     Certificate,
     /// The frontend is up, but temporarily can't serve the request.
     Busy { retry_after: Option<Duration> },
+    /// As `Busy`, because of the financial service.
+    PaymentsDown { retry_after: Option<Duration> },
     /// The caller is rate limited, so failing over does not help.
     RateLimited { retry_after: Option<Duration> },
     /// A server error, which the request may trigger on other frontends too.
@@ -126,6 +128,7 @@ fn classify(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Dura
     let problem = Problem::read(&body);
     let (effect, fault) = match status {
         429 => (Effect::None, Fault::RateLimited { retry_after }),
+        503 if problem.are_payments_down() => (Effect::None, Fault::PaymentsDown { retry_after }),
         503 => (Effect::None, Fault::Busy { retry_after }),
         502 | 504 => (Effect::Unknown, Fault::Busy { retry_after }),
         408 => (Effect::None, Fault::Busy { retry_after }),

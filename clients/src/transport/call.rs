@@ -111,6 +111,11 @@ impl Transport {
         *self.frontends.last_fault.lock() == Some(Fault::Certificate)
     }
 
+    #[cfg(feature = "cli")]
+    pub fn found_payments_down(&self) -> bool {
+        matches!(*self.frontends.last_refusal.lock(), Some(Fault::PaymentsDown { .. }))
+    }
+
     /// Retries until a final response or the deadline.
     pub async fn call(
         &self,
@@ -244,8 +249,8 @@ struct Run<'a> {
     free_retry: bool,
     not_before: Option<Instant>,
     reason: String,
-    /// The reason and code of the latest retryable refusal.
-    refusal: Option<(String, &'static str)>,
+    /// The reason, code and fault of the latest retryable refusal.
+    refusal: Option<(String, &'static str, Fault)>,
 }
 
 impl<'a> Run<'a> {
@@ -323,11 +328,11 @@ impl<'a> Run<'a> {
     fn note_refusal(&mut self, failed: &Failed) {
         let code = match (failed.fault, failed.effect) {
             (Fault::RateLimited { .. }, _) => Some("rate_limited"),
-            (Fault::Busy { .. }, Effect::None) => Some("unavailable"),
+            (Fault::Busy { .. } | Fault::PaymentsDown { .. }, Effect::None) => Some("unavailable"),
             _ => None,
         };
         if let Some(code) = code {
-            self.refusal = Some((failed.reason.clone(), code));
+            self.refusal = Some((failed.reason.clone(), code, failed.fault));
         }
     }
 
@@ -371,7 +376,7 @@ impl<'a> Run<'a> {
                 self.free_retry = at_once && self.attempts == 1;
                 self.not_before = if at_once { None } else { Some(now + self.backoff.next(&mut rng)) };
             }
-            Fault::Busy { retry_after } => {
+            Fault::Busy { retry_after } | Fault::PaymentsDown { retry_after } => {
                 frontends.busy(index, now + bounded(retry_after).unwrap_or(BUSY_DEFAULT));
                 self.not_before = Some(now + self.backoff.next(&mut rng));
             }
@@ -392,10 +397,11 @@ impl<'a> Run<'a> {
     }
 
     fn error(&self) -> Error {
+        *self.transport.frontends.last_refusal.lock() = self.refusal.as_ref().map(|(.., fault)| *fault);
         // An earlier refusal is more informative than a last attempt cut short by the deadline.
         let (reason, code) = match &self.refusal {
-            Some((reason, code)) if !self.is_in_doubt() => (reason.clone(), Some(*code)),
-            Some((reason, _)) if *reason != self.reason => (format!("{reason}; then {}", self.reason), None),
+            Some((reason, code, _)) if !self.is_in_doubt() => (reason.clone(), Some(*code)),
+            Some((reason, ..)) if *reason != self.reason => (format!("{reason}; then {}", self.reason), None),
             _ => (self.reason.clone(), None),
         };
         let failure = Failure {

@@ -26,6 +26,8 @@ pub(crate) struct Frontends {
     pub hedges: Semaphore,
     /// The fault of the latest failed attempt.
     pub last_fault: Mutex<Option<Fault>>,
+    /// The fault of the latest retryable refusal in the call that gave up last.
+    pub last_refusal: Mutex<Option<Fault>>,
 }
 
 #[derive(Debug)]
@@ -61,7 +63,12 @@ impl Frontends {
         if members.is_empty() {
             return Err(Error::Configuration("no server is given".into()));
         }
-        Ok(Frontends { members, hedges: Semaphore::new(HEDGES_MAX), last_fault: Mutex::default() })
+        Ok(Frontends {
+            members,
+            hedges: Semaphore::new(HEDGES_MAX),
+            last_fault: Mutex::default(),
+            last_refusal: Mutex::default(),
+        })
     }
 
     pub fn len(&self) -> usize {

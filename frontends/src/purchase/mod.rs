@@ -51,7 +51,7 @@ const ATTEMPTS_MAX: u8 = 16;
 /// the cart, and use up the attempts of its key.
 pub async fn foreign_store(context: &Context) -> Option<Problem> {
     if context.payments.is_foreign().await {
-        return Some(Problem::unavailable("the financial service is unavailable; nothing happened"));
+        return Some(Problem::payments_down("the financial service is unavailable; nothing happened"));
     }
     context.databases.require_product().err()
 }

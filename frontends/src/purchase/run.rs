@@ -40,19 +40,27 @@ enum Decision {
     /// The reservation is committed.
     Complete(Reserved),
     Compensate(Refusal, Charge),
+    /// The financial service did not answer, so the card may be charged.
+    PaymentsDown,
 }
 
 /// Drives a started purchase until it is completed or aborted.
 ///
 /// # Errors
-/// `outcome_unknown`: a retry or a finisher must take over.
+/// `outcome_unknown`: a retry or a finisher must take over. `unavailable`: it was lost, or payments are down.
 pub async fn run(context: &Context, order: &Order, purchase: customer::Purchase) -> Result<Ended, Problem> {
     let steps = Steps::new(context.app(), &purchase.purchase_id);
     let decision = forward(context, order, &steps, &purchase).await;
     let deadline = Instant::now() + FINISH_TIMEOUT;
+    let are_payments_down = matches!(decision, Decision::PaymentsDown);
     let ended = match decision {
         Decision::Complete(sold) => steps.complete(sold, deadline).await,
         Decision::Compensate(reason, charge) => steps.compensate(reason, charge, deadline).await,
+        Decision::PaymentsDown => {
+            let detail =
+                "the financial service is unavailable; nothing was bought, and nothing stays charged";
+            steps.compensate(Refusal::new(Code::Unavailable, detail), Charge::Possible, deadline).await
+        }
     };
     super::counters::count(ended.as_ref().ok().map(|ended| &ended.purchase));
     // The customer database was recovered without this purchase, so no finisher will ever void it.
@@ -72,7 +80,13 @@ pub async fn run(context: &Context, order: &Order, purchase: customer::Purchase)
         let settle = agora_telemetry::in_current_trace(async move { steps.settle(deadline).await });
         context.purchases.spawn(settle.boxed());
     }
-    Ok(ended)
+    // The stored reason has no field for the service. It may also be that of a concurrent attempt.
+    match ended.purchase.reason {
+        Some(reason) if are_payments_down && reason.code() == Code::Unavailable => {
+            Err(Problem::payments_down(reason.detail))
+        }
+        _ => Ok(ended),
+    }
 }
 
 async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &customer::Purchase) -> Decision {
@@ -114,11 +128,7 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
             let reason = Refusal::new(Code::PaymentDeclined, "the card was declined; nothing was bought");
             return Decision::Compensate(reason, Charge::Impossible);
         }
-        Authorized::Unknown => {
-            let detail =
-                "the financial service is unavailable; nothing was bought, and nothing stays charged";
-            return Decision::Compensate(Refusal::new(Code::Unavailable, detail), Charge::Possible);
-        }
+        Authorized::Unknown => return Decision::PaymentsDown,
     };
     match steps.commit(authorization_id, context.deadline).await {
         Ok(sold) => Decision::Complete(sold),

@@ -63,7 +63,9 @@ async fn the_loss_of_the_product_database_costs_no_buyer_money() {
     empty(&cluster, "product-1", &cluster.buyers[0]).await;
     let remove = || api.call("DELETE", &format!("/cart/items/{item}"));
     for call in [buy("new"), api.call("POST", &cancel), remove(), api.call("GET", "/cart")] {
-        call.attempt().await.unwrap().problem(503, "unavailable");
+        let refused = call.attempt().await.unwrap();
+        refused.problem(503, "unavailable");
+        assert!(refused.body["service"].is_null(), "{}", refused.body);
     }
     assert_eq!(buy("made").send().await.ok(201), made);
     cluster.run("buyer-2");
@@ -108,5 +110,6 @@ async fn a_run_that_outlives_its_purchase_voids_it_and_an_emptied_ledger_is_not_
     let refused =
         buyer.api.at(&cluster.buyers[0]).call("POST", "/purchases").json(card()).attempt().await.unwrap();
     refused.problem(503, "unavailable");
+    assert_eq!(refused.body["service"], "financial");
     assert!(refused.body["detail"].as_str().unwrap().ends_with("nothing happened"), "{}", refused.body);
 }

@@ -143,6 +143,7 @@ async fn a_lost_approval_is_voided_and_the_key_can_be_retried() {
     // A purchase that waited until the request's hard deadline would get 504.
     for answer in buy_all().await {
         answer.problem(503, "unavailable");
+        assert_eq!(answer.body["service"], "financial");
     }
     for (buyer, item, _) in &carts {
         assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 10, "nothing is held");
