@@ -218,3 +218,44 @@ impl StorageError {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    fn of_fjall(error: impl Into<fjall::LsmError>) -> StorageError {
+        StorageError::history(Path::new("d"), "work")(fjall::Error::Storage(error.into()))
+    }
+
+    #[test]
+    fn a_failure_to_create_a_temporary_file_in_fjall_is_not_corruption() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let real = tempfile::NamedTempFile::new_in(file.path()).unwrap_err();
+        assert_eq!(real.raw_os_error(), None, "tempfile keeps only the kind");
+        let codes = [Errno::EMFILE, Errno::ENFILE, Errno::EACCES, Errno::EROFS, Errno::ENOMEM, Errno::EIO];
+        let wrapped = codes.map(|code| io::Error::new(io::Error::from(code).kind(), "at some path"));
+        for error in wrapped.into_iter().chain([real]).map(of_fjall) {
+            assert_eq!((error.remedies(), error.after_read().damage()), (REMEDIES, None));
+        }
+    }
+
+    #[test]
+    fn undecodable_data_and_eio_on_a_read_are_corruption() {
+        assert!(of_fjall(fjall::LsmError::InvalidTrailer).damage().is_some());
+        assert!(of_fjall(io::Error::from(ErrorKind::UnexpectedEof)).damage().is_some());
+        let eio = of_fjall(io::Error::from(Errno::EIO));
+        assert_eq!(eio.damage(), None, "it may have been a write");
+        assert!(eio.after_read().damage().is_some());
+    }
+
+    #[test]
+    fn a_message_gets_the_remedies_once_unless_the_disk_is_full() {
+        let full = of_fjall(io::Error::new(ErrorKind::StorageFull, "in any words"));
+        let (corrupt, other) =
+            (StorageError::corrupt(Path::new("d"), "rot"), of_fjall(io::Error::other("?")));
+        let count = |error: StorageError| format!("{error}{}", error.remedies()).matches(REMEDIES).count();
+        assert_eq!([full, corrupt, other].map(count), [0, 1, 1]);
+    }
+}
