@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use agora_identity::Store;
 use agora_process::Role;
-use agora_proto::shop::Store;
 use clap::{Parser, ValueEnum};
 
 /// One member of a database group. It listens on its address in the cluster file, and stores its data
@@ -46,7 +46,7 @@ impl Kind {
         match self {
             Kind::Customer => Store::Customer,
             Kind::Product => Store::Product,
-            Kind::Financial => Store::Financial,
+            Kind::Financial => Store::Ledger,
         }
     }
 

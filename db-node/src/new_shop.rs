@@ -1,19 +1,17 @@
 //! The identity that a restore gives to its stores.
 
 use agora_group::Seed;
+use agora_identity::{Change, Record, ShopId};
+use agora_identity_wire::Wire;
 use agora_machine::StateMachine;
 use agora_machine::internal::{IDENTITY, shop_command};
 use agora_process::internal::ClusterConfig;
-use agora_proto::message;
-use agora_proto::shop::{Change, change};
-
-use crate::shop::restored_record;
 
 /// The shop that a restore makes of three stores. Its methods create the data directories of all members of a store in
 /// `config`, as a new group, and block. They fail if a directory exists or a disk fails; the caller then removes what
 /// was created.
 #[derive(Clone, Copy, Debug)]
-pub struct NewShop(Option<u64>);
+pub struct NewShop(Option<ShopId>);
 
 impl NewShop {
     /// For stores that are restored one by one. They get their identity when they meet.
@@ -21,7 +19,7 @@ impl NewShop {
 
     /// A shop with a new id.
     pub fn random() -> NewShop {
-        NewShop(Some(rand::random()))
+        NewShop(Some(ShopId(rand::random())))
     }
 
     /// A cluster whose version is held back must stay readable for builds without identities.
@@ -31,9 +29,8 @@ impl NewShop {
 
     /// Replaces the record of the shop that the state comes from.
     pub(crate) fn seed<M: StateMachine>(self, mut state: M) -> Seed {
-        let restore =
-            message!(Change { kind: change::Kind::Restore.into(), record: self.0.map(restored_record) });
-        state.apply(state.log_time(), &shop_command(&restore));
+        let restore = Change::Restore(self.0.map(Record::restored));
+        state.apply(state.log_time(), &shop_command(&restore.to_wire()));
         Seed::new(state)
     }
 }

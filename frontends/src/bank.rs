@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::ShopView;
+use agora_db_client::internal::{ShopView, Store};
 use agora_proto::Cents;
-use agora_proto::shop::{Store, Wanted};
+use agora_proto::shop::Wanted;
 use futures::FutureExt;
 
 use crate::payment::{Authorization, Payment, PaymentClient, PaymentError};
@@ -23,7 +23,7 @@ pub struct Bank {
 
 impl Bank {
     pub fn new(client: &PaymentClient, view: &ShopView) -> Self {
-        Bank { client: client.wanting(Wanted::Shop(view.at_least(Store::Financial))), view: view.clone() }
+        Bank { client: client.wanting(Wanted::Shop(view.at_least(Store::Ledger))), view: view.clone() }
     }
 
     /// The bank of the shop as it is now. A saga takes it once, and so stays with that shop.

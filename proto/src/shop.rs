@@ -26,16 +26,6 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Whether this group may serve a caller that knows `known`. One that names no group takes any later generation.
-    pub fn satisfies(self, known: Identity) -> bool {
-        let is_same_shop = self.shop == known.shop || self.shop == 0 || known.shop == 0;
-        is_same_shop
-            && match known.group {
-                0 => self.generation >= known.generation,
-                group => (self.group, self.generation) == (group, known.generation),
-            }
-    }
-
     /// The inverse of `to_string`.
     pub fn parse(text: &str) -> Option<Identity> {
         let mut parts = text.splitn(3, '-').map(|part| u64::from_str_radix(part, 16).ok());
@@ -108,15 +98,6 @@ impl Record {
             Store::Unspecified => None,
         }
     }
-
-    pub fn set_holder(&mut self, store: Store, holder: Holder) {
-        match store {
-            Store::Customer => self.customer = Some(holder),
-            Store::Product => self.product = Some(holder),
-            Store::Financial => self.financial = Some(holder),
-            Store::Unspecified => {}
-        }
-    }
 }
 
 #[doc(hidden)]
@@ -143,12 +124,5 @@ mod tests {
         for garbage in [&b""[..], b"1-2", b"1-2-3-4", b"rebuild-", b"\xff"] {
             assert_eq!(Wanted::from_header(Some(garbage)), None);
         }
-    }
-
-    #[test]
-    fn a_caller_gets_the_group_that_it_names_or_else_no_earlier_generation() {
-        let serves = |(shop, generation, group)| OWN.satisfies(Identity { shop, generation, group });
-        assert!([(0, 0, 0), (0, 5, 7), (OWN.shop, 5, 7), (OWN.shop, 4, 0)].into_iter().all(serves));
-        assert!(![(1, 5, 7), (0, 5, 8), (OWN.shop, 4, 7), (OWN.shop, 6, 0)].into_iter().any(serves));
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
+use agora_identity::RECORD_VERSION;
 use agora_net::{Usage, Validity};
 use agora_process::internal::ClusterConfig;
 use agora_process::{Role, Tls};
@@ -12,7 +13,7 @@ use futures::future::{join, join_all};
 
 use crate::discovery::{add_unlisted_voters, unprobed_voters};
 use crate::prober::{Checksums, Prober};
-use crate::status::{Alarm, ClusterStatus, Condition, ProcessStatus};
+use crate::status::{Alarm, ClusterStatus, Condition, ProcessStatus, group_remarks};
 use crate::survey::Survey;
 use crate::tls;
 
@@ -21,8 +22,6 @@ const SETTLE: Duration = Duration::from_millis(200);
 const UNLISTED: &str = "still a voter, but missing from the cluster file and not answering; \
                         put it back into the file, and then start it or run `agora remove-node`";
 const UNADOPTED: &str = "no shop identity yet; check that the nodes of each store can reach the other stores";
-/// The cluster version from which a store records its shop.
-const IDENTITY_VERSION: u32 = 9;
 
 /// The results of the checks.
 #[derive(Debug, Default)]
@@ -96,8 +95,9 @@ impl Checkup {
                 }
                 processes.insert(process.name.clone(), checked);
             }
-            for name in unadopted(status) {
-                processes.entry(name).or_default().warnings.push(UNADOPTED.into());
+            let unadopted = unadopted(status).into_iter().map(|name| (name, UNADOPTED.into()));
+            for (name, warning) in unadopted.chain(survey.broken_links()) {
+                processes.entry(name).or_default().warnings.push(warning);
             }
             for name in
                 Role::GROUPS.into_iter().flat_map(|role| voters_without_address(status, &survey, role))
@@ -249,7 +249,7 @@ fn voters_without_address(status: &ClusterStatus, survey: &Survey, role: Role) -
 /// The nodes that serve without a shop identity, although no cluster version holds it back.
 fn unadopted(status: &ClusterStatus) -> Vec<String> {
     let nodes = || status.processes.iter().filter(|node| node.role.is_group() && node.ready);
-    let is_upgraded = nodes().all(|node| node.cluster_version >= Some(IDENTITY_VERSION));
+    let is_upgraded = nodes().all(|node| node.cluster_version >= Some(RECORD_VERSION));
     nodes().filter(|node| is_upgraded && node.shop.is_none()).map(|node| node.name.clone()).collect()
 }
 
@@ -280,13 +280,6 @@ async fn refresh(prober: &Prober, status: &mut ClusterStatus) {
     tokio::time::sleep(SETTLE).await;
     let nodes = status.processes.iter_mut().filter(|node| node.applied.is_some() && node.checksum.is_none());
     join_all(nodes.map(|node| prober.fill(node, Checksums::Skip))).await;
-}
-
-/// One line for each distinct remark, prefixed with the names that it applies to.
-pub fn group_remarks<'a>(remarks: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
-    let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    remarks.for_each(|(name, remark)| names.entry(remark).or_default().push(name));
-    names.iter().map(|(remark, names)| format!("{}: {remark}", names.join(", "))).collect()
 }
 
 #[cfg(test)]

@@ -413,7 +413,7 @@ pub async fn find_member(prober: &Prober, file: &ClusterFile, name: &str) -> Opt
 
 /// The members that any of a group's nodes in the file knows of, with repeats.
 pub async fn known_members(prober: &Prober, file: &ClusterFile, role: Role) -> Vec<RaftMember> {
-    prober.known_members(&file.into(), role).await
+    crate::discovery::known_members(prober, &file.into(), role).await
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@ use agora_net::HostPort;
 use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_process::{ClusterFileError, Role};
 use agora_proto::database::{MovedMember, RaftMember};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 
-use crate::prober::{Checksums, Prober};
+use crate::prober::{Checksums, PROBE_TIMEOUT, Prober, reported_members};
 use crate::status::{ClusterStatus, Condition, ProcessStatus, name_of};
+use crate::survey::Survey;
 
 /// Probes all processes, including nodes that were moved or added since the file was written.
 pub async fn discover(
@@ -37,7 +38,7 @@ pub(crate) async fn add_unlisted_voters(
         if unlisted.is_empty() {
             continue;
         }
-        let mut members = prober.known_members(config, role).await;
+        let mut members = known_members(prober, config, role).await;
         members.iter_mut().for_each(|member| member.name = name_of(member));
         members.retain(|member| unlisted.contains(&member.name));
         members.sort_by(|one, other| one.name.cmp(&other.name));
@@ -48,6 +49,17 @@ pub(crate) async fn add_unlisted_voters(
         let end = status.processes.iter().rposition(|node| node.role == role).map_or(0, |last| last + 1);
         status.processes.splice(end..end, added);
     }
+}
+
+/// The members that any of a group's nodes in the file knows of, with repeats. Stray nodes have no say.
+pub(crate) async fn known_members(prober: &Prober, config: &ClusterConfig, role: Role) -> Vec<RaftMember> {
+    let nodes = config.endpoints(role);
+    let lists = join_all(nodes.iter().map(|node| async move {
+        reported_members(prober.channel(role, &node.address).ok()?, PROBE_TIMEOUT).await
+    }));
+    let (lists, survey) = join(lists, Survey::take(prober, config)).await;
+    let trusted = nodes.iter().zip(lists).filter(|(node, _)| survey.stray_because(&node.name).is_none());
+    trusted.filter_map(|(_, list)| list).flatten().collect()
 }
 
 /// The voters that `status` names, but has no process for.

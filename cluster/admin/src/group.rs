@@ -15,7 +15,7 @@ use agora_proto::database::{ChangeSeatRequest, RaftMember};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster_file::without_node;
-use crate::discovery::add_unlisted_voters;
+use crate::discovery::{add_unlisted_voters, known_members};
 use crate::error::{ClusterError, reported};
 use crate::prober::Prober;
 use crate::status::{ClusterStatus, ProcessStatus};
@@ -46,7 +46,7 @@ pub struct Group<'a> {
 impl Group<'_> {
     /// The members that any of its nodes knows of, with repeats. Another machine's file may have added some.
     pub async fn known_members(&self) -> Vec<RaftMember> {
-        self.prober.known_members(&self.config, self.role).await
+        known_members(self.prober, &self.config, self.role).await
     }
 
     /// Adds a running node as a learner.
@@ -74,7 +74,7 @@ impl Group<'_> {
         // Nodes report a commit a little later. Until then, `status` and `health` would miss the removed one.
         let until = Instant::now() + REPORT_TIMEOUT;
         let is_listed = |members: Vec<RaftMember>| members.iter().any(|it| it.seat == member_id as u64);
-        while Instant::now() < until && is_listed(self.prober.known_members(&config, self.role).await) {
+        while Instant::now() < until && is_listed(known_members(self.prober, &config, self.role).await) {
             sleep(RETRY_INTERVAL).await;
         }
         Ok(config)
@@ -152,7 +152,7 @@ pub fn check_changeable(role: Role) -> Result<(), ClusterError> {
 pub async fn find_member(prober: &Prober, config: &ClusterConfig, name: &str) -> Option<(Role, usize)> {
     let listed = config.processes().find(|(_, other, _)| *other == name).map(|(role, ..)| role);
     for role in Role::GROUPS.into_iter().filter(|role| listed.is_none_or(|listed| listed == *role)) {
-        let known = prober.known_members(config, role).await.into_iter().find(|member| member.name == name);
+        let known = known_members(prober, config, role).await.into_iter().find(|member| member.name == name);
         let in_file =
             || config.members(role).into_iter().find(|(_, node)| node.name == name).map(|(id, _)| id);
         if let Some(id) = known.and_then(|member| member.seat.try_into().ok()).or_else(in_file) {
@@ -208,7 +208,9 @@ async fn propose_in(
             if node == name || Instant::now() >= until {
                 continue;
             }
-            if let Some(reason) = survey.stray_because(&node).or_else(|| survey.silent_because(&node)) {
+            if let Some(reason) =
+                survey.stray_because(&node).or_else(|| survey.silent_because(&node).cloned())
+            {
                 why = format!("{node}: {reason}");
                 continue;
             }

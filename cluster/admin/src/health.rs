@@ -4,9 +4,9 @@ use agora_process::Role;
 use agora_proto::alarm::Kind;
 use serde::Serialize;
 
-use crate::checkup::{Checkup, group_remarks};
+use crate::checkup::Checkup;
 use crate::discovery::unprobed_voters;
-use crate::status::{ClusterStatus, Condition, ProcessStatus};
+use crate::status::{ClusterStatus, Condition, ProcessStatus, group_remarks, tier_name};
 
 const NO_MEMBER: &str = "removed from its group, or never added, but listed in this cluster file; \
                          use the current file and stop it for good, or run `agora add-node` if it is new";
@@ -101,7 +101,7 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
         let (more, names) = (needed - up, names(&down));
         let remedy = match more <= down.len() {
             true => format!("{verb} at least {more} of {names}"),
-            false => "start the stray nodes on their own data, or run `agora recover NODE --into DIR`".into(),
+            false => "start the stray nodes on their former data or, if that is lost, run `agora recover NODE --into DIR` on a node that is not stray".into(),
         };
         format!(
             "{}: quorum lost, {up} of {all} nodes are up and it needs {needed}; {remedy}",
@@ -202,15 +202,6 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
     }
     let level = if healthy.is_empty() { Level::Unavailable } else { Level::Degraded };
     (!unhealthy.is_empty()).then_some((level, problem))
-}
-
-/// What messages call all processes of a role.
-pub fn tier_name(role: Role) -> String {
-    match role {
-        Role::Customer | Role::Product => format!("{role} database"),
-        Role::Buyer | Role::Seller => format!("{role} frontends"),
-        Role::Financial => format!("{role} service"),
-    }
 }
 
 fn names(processes: &[&ProcessStatus]) -> String {

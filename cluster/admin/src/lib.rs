@@ -28,7 +28,7 @@ mod tls;
 mod verify;
 
 pub use alias::Alias;
-pub use checkup::{Checkup, group_remarks};
+pub use checkup::Checkup;
 #[allow(clippy::disallowed_types)]
 pub use compat::{
     ClusterStatus, NewNode, ProcessStatus, compare, discover, lost_quorum, new_node, waits_for_database,
@@ -36,11 +36,11 @@ pub use compat::{
 };
 pub use data_directory::set_aside;
 pub use error::{ClusterError, Taken};
-pub use health::{Health, Level, tier_name};
+pub use health::{Health, Level};
 pub use members::Members;
 pub use ports::{Endpoints, Ports};
 pub use prober::{Access, Checksums, Prober};
-pub use status::Condition;
+pub use status::{Condition, group_remarks, tier_name};
 pub use terminal::{INTERRUPTED, interrupted, listen, time};
 pub use verify::Verdict;
 

@@ -23,17 +23,15 @@ use agora_proto::database::{
 };
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description, Standing};
-use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::status::{Alarm, ProcessStatus, voter_names};
-use crate::survey::Survey;
 
 /// Enough for a process on a busy machine, and longer than the 2 s that a frontend's `/readyz` waits for the databases.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A checksum reads all history. The pings detect a node that has stalled.
@@ -179,9 +177,18 @@ impl Prober {
         role: Role,
         address: &HostPort,
     ) -> Result<Option<Description>, String> {
+        self.describe_with(role, address, DescribeRequest::default()).await
+    }
+
+    pub(crate) async fn describe_with(
+        &self,
+        role: Role,
+        address: &HostPort,
+        request: DescribeRequest,
+    ) -> Result<Option<Description>, String> {
         let mut client =
             ShopClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
-        match call(PROBE_TIMEOUT, client.describe(DescribeRequest::default())).await? {
+        match call(PROBE_TIMEOUT, client.describe(request)).await? {
             Err(status) if is_unknown_call(&status) => Ok(None),
             Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => Ok(None),
             reply => reply.map(Some).map_err(|status| describe(&status)),
@@ -303,17 +310,6 @@ impl Prober {
     ) -> Result<tonic::Result<StatusReply>, ProbeError> {
         let timeout = if request.checksum { CHECKSUM_TIMEOUT } else { PROBE_TIMEOUT };
         call(timeout, self.node(role, address).map_err(ProbeError::Failed)?.status(request)).await
-    }
-
-    /// The members that any of a group's nodes in the file knows of, with repeats. Stray nodes have no say.
-    pub(crate) async fn known_members(&self, config: &ClusterConfig, role: Role) -> Vec<RaftMember> {
-        let nodes = config.endpoints(role);
-        let lists = join_all(nodes.iter().map(|node| async move {
-            reported_members(self.channel(role, &node.address).ok()?, PROBE_TIMEOUT).await
-        }));
-        let (lists, survey) = join(lists, Survey::take(self, config)).await;
-        let trusted = nodes.iter().zip(lists).filter(|(node, _)| survey.stray_because(&node.name).is_none());
-        trusted.filter_map(|(_, list)| list).flatten().collect()
     }
 
     /// Proposes a membership change through a member.

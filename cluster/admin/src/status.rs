@@ -1,5 +1,6 @@
 //! A cluster's status: each process's state, and what it reports about itself.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
@@ -383,4 +384,20 @@ pub(crate) fn name_of(member: &RaftMember) -> String {
 
 pub(crate) fn voter_names(members: &[RaftMember]) -> Vec<String> {
     members.iter().filter(|member| member.votes).map(name_of).collect()
+}
+
+/// One line for each distinct remark, prefixed with the names that it applies to.
+pub fn group_remarks<'a>(remarks: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
+    let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    remarks.for_each(|(name, remark)| names.entry(remark).or_default().push(name));
+    names.iter().map(|(remark, names)| format!("{}: {remark}", names.join(", "))).collect()
+}
+
+/// What messages call all processes of a role.
+pub fn tier_name(role: Role) -> String {
+    match role {
+        Role::Customer | Role::Product => format!("{role} database"),
+        Role::Buyer | Role::Seller => format!("{role} frontends"),
+        Role::Financial => format!("{role} service"),
+    }
 }

@@ -1,15 +1,17 @@
 //! Asks every node which shop it serves, and tells the shop's groups from stray ones by the rule that the frontends use.
 
-use agora_db_client::internal::{Answer, Choice, Heard, Verdict};
+use agora_identity::Store;
+use agora_identity::caller::{Answer, Choice, Reason, Verdict};
+use agora_identity_wire::{Wire, satisfies};
 use agora_process::Role;
 use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::alarm::Kind;
-use agora_proto::shop::{Description, Identity, Standing, Store};
+use agora_proto::message;
+use agora_proto::shop::{DescribeRequest, Description, Identity, Standing};
 use futures::future::join_all;
 
-use crate::health::tier_name;
 use crate::prober::Prober;
-use crate::status::{Alarm, ClusterStatus, ProcessStatus};
+use crate::status::{Alarm, ClusterStatus, ProcessStatus, group_remarks, tier_name};
 
 /// The members of the three groups, with a verdict on each.
 #[derive(Default)]
@@ -37,12 +39,20 @@ impl Node {
     }
 
     /// Why it does not serve the shop right now.
-    fn refusal(&self) -> Option<&String> {
+    fn refusal(&self) -> Option<String> {
         match (&self.reply, &self.verdict) {
-            (Err(why), _) | (_, Verdict::Undecided(why) | Verdict::Foreign(why)) => Some(why),
-            (Ok(Some(node)), _) if node.standing() != Standing::Serving => Some(&node.why),
-            _ => None,
+            (Err(why), _) => Some(why.clone()),
+            (_, Verdict::Undecided(why) | Verdict::Foreign(why)) => Some(why.to_string()),
+            (_, Verdict::Ours) => None,
         }
+    }
+}
+
+fn store_of(role: Role) -> Store {
+    match role {
+        Role::Customer => Store::Customer,
+        Role::Product => Store::Product,
+        _ => Store::Ledger,
     }
 }
 
@@ -58,13 +68,24 @@ impl Survey {
         Survey::of(join_all(asked).await)
     }
 
-    /// Asks the nodes that have just given their status, and does not wait for the others again.
+    /// Asks the nodes that have just given their status, and does not wait for the others again. If each store has such
+    /// a node, they also check their links to the other stores.
     pub(crate) async fn of_status(prober: &Prober, status: &ClusterStatus) -> Survey {
+        let check_links =
+            Role::GROUPS.into_iter().all(|role| status.of_role(role).any(ProcessStatus::answers));
         let mut asked = Vec::new();
         for node in status.processes.iter().filter(|node| node.role.is_group()) {
             asked.push(async move {
                 let reply = match node.answers() {
-                    true => prober.describe(node.role, &node.address).await,
+                    true => {
+                        prober
+                            .describe_with(
+                                node.role,
+                                &node.address,
+                                message!(DescribeRequest { check_links }),
+                            )
+                            .await
+                    }
                     false => Err("it gave no status".into()),
                 };
                 (node.role, Endpoint::new(&node.name, node.address.clone()), reply)
@@ -74,19 +95,14 @@ impl Survey {
     }
 
     fn of(replies: Vec<(Role, Endpoint, Reply)>) -> Survey {
-        let heard = replies.iter().map(|(role, _, reply)| Heard {
-            store: match role {
-                Role::Customer => Store::Customer,
-                Role::Product => Store::Product,
-                _ => Store::Financial,
-            },
-            answer: match reply.clone() {
-                Ok(Some(node)) => Answer::Described(Box::new(node)),
-                Ok(None) => Answer::Older,
-                Err(_) => Answer::Silent,
-            },
-        });
-        let verdicts = Choice::default().judge(&heard.collect::<Vec<_>>());
+        let answer = |reply: &Reply| match reply.as_ref().map(|it| it.as_ref().map(Wire::from_wire)) {
+            Ok(Some(Some(node))) => Answer::Described(Box::new(node)),
+            Ok(None) => Answer::Older,
+            _ => Answer::Silent,
+        };
+        let answers: Vec<_> =
+            replies.iter().map(|(role, _, reply)| (store_of(*role), answer(reply))).collect();
+        let verdicts = Choice::default().judge(&answers);
         let node = |((role, endpoint, reply), verdict)| Node { role, endpoint, reply, verdict };
         Survey { nodes: replies.into_iter().zip(verdicts).map(node).collect() }
     }
@@ -110,27 +126,36 @@ impl Survey {
     pub async fn is_unchanged(&self, prober: &Prober, name: &str) -> bool {
         let Some(node) = self.find(name) else { return false };
         match prober.describe(node.role, &node.endpoint.address).await {
-            Ok(Some(now)) => now.standing() == Standing::Serving && now.identity().satisfies(node.identity()),
+            Ok(Some(now)) => {
+                now.standing() == Standing::Serving && satisfies(now.identity(), node.identity())
+            }
             reply => reply == node.reply,
         }
     }
 
     /// Why a node's group must not be taken for the shop's. A new group with no rival passes, since a database may be
     /// run without a shop.
-    pub(crate) fn stray_because(&self, name: &str) -> Option<&String> {
+    pub(crate) fn stray_because(&self, name: &str) -> Option<String> {
         let node = self.find(name)?;
-        let peers = || self.of_role(node.role);
-        match (&node.verdict, node.description()) {
-            (Verdict::Foreign(why), _) => Some(why),
-            (Verdict::Undecided(why), Some(own)) if own.group != 0 => {
-                let is_stray = match peers().find(|peer| peer.verdict == Verdict::Ours) {
-                    Some(ours) if ours.identity().group != 0 => ours.identity().group != own.group,
-                    _ => own.is_new && is_minority(own, peers().count()),
-                };
-                is_stray.then_some(why)
-            }
-            _ => None,
+        let is_stray =
+            matches!(node.verdict, Verdict::Foreign(_) | Verdict::Undecided(Reason::Stray | Reason::Tie));
+        node.refusal().filter(|_| is_stray)
+    }
+
+    /// A warning for each node that can't reach a store which answers the operator.
+    pub(crate) fn broken_links(&self) -> Vec<(String, String)> {
+        let mut warnings = Vec::new();
+        for node in self.nodes.iter().filter(|node| node.verdict == Verdict::Ours) {
+            let unreachable = node.description().into_iter().flat_map(|it| &it.unreachable);
+            warnings.extend(unreachable.filter_map(Store::from_wire).map(|store| {
+                let warning = format!(
+                    "can't reach the {store}, so an old copy or an emptied store may go unnoticed; check the network, \
+                     and the addresses in the cluster file on that machine"
+                );
+                (node.endpoint.name.clone(), warning)
+            }));
         }
+        warnings
     }
 
     pub(crate) fn silent_because(&self, name: &str) -> Option<&String> {
@@ -148,11 +173,11 @@ impl Survey {
         if let Verdict::Foreign(why) = &node.verdict
             && !status.has(Kind::Foreign)
         {
-            status.alarms.insert(0, Alarm::new(Kind::Foreign, why.clone()));
+            status.alarms.insert(0, Alarm::new(Kind::Foreign, why.to_string()));
         }
         match node.refusal() {
-            Some(why) if status.ready => {
-                (status.ready, status.not_ready_because) = (false, Some(why.clone()))
+            Some(why) if status.ready || status.stray => {
+                (status.ready, status.not_ready_because) = (false, Some(why))
             }
             Some(_) => {}
             None => {
@@ -162,10 +187,9 @@ impl Survey {
     }
 
     fn refusals(&self, role: Role) -> String {
-        let refusals = self
-            .of_role(role)
-            .filter_map(|node| Some((node.endpoint.name.as_str(), node.refusal()?.clone())));
-        crate::group_remarks(refusals).join("; ")
+        let refusals =
+            self.of_role(role).filter_map(|node| Some((node.endpoint.name.as_str(), node.refusal()?)));
+        group_remarks(refusals).join("; ")
     }
 
     fn of_role(&self, role: Role) -> impl Iterator<Item = &Node> {
@@ -177,14 +201,8 @@ impl Survey {
     }
 }
 
-/// Whether a group has fewer than half of the listed nodes, as one that was bootstrapped from a stale file has.
-pub(crate) fn is_minority(node: &Description, listed: usize) -> bool {
-    2 * node.members.len() < listed
-}
-
 #[cfg(test)]
 mod tests {
-    use agora_proto::message;
     use agora_proto::shop::Record;
 
     use super::*;
@@ -204,7 +222,7 @@ mod tests {
             };
             let record = (shop != 0).then(|| message!(Record { id: shop }));
             let (store, standing, members) =
-                (Store::Product.into(), standing.into(), vec![String::new(); members]);
+                (Store::Product.to_wire(), standing.into(), vec![String::new(); members]);
             Ok(Some(message!(Description { store, standing, group, members, record, is_new: true })))
         };
         let endpoint = |index: usize| Endpoint::new(index.to_string(), ([127, 0, 0, 1], 1).into());

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use agora_identity_wire::Wire;
 use agora_net::HostPort;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
@@ -17,9 +18,9 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use crate::health::tier_name;
 use crate::prober::{Prober, call, describe};
-use crate::survey::{Survey, is_minority};
+use crate::status::tier_name;
+use crate::survey::Survey;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A node first looks for the shop's own group, and then asks the other stores.
@@ -56,7 +57,8 @@ impl Takeover {
                     ensure!(own.standing() != Standing::Serving, "{why}");
                     check_lost(&prober, &survey, role, own).await?;
                     ensure!(
-                        !is_minority(own, config.endpoints(role).len()),
+                        agora_identity::Description::from_wire(own)
+                            .is_some_and(|it| !it.group.is_minority(config.endpoints(role).len())),
                         "the group that answers lacks most nodes of the cluster file: start them all with that file, \
                          on their own data or else on empty directories"
                     );

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use agora_identity::caller::Answer;
+use agora_identity_wire::Wire;
 use agora_net::hedged;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
@@ -22,7 +24,6 @@ use crate::connector::Connector;
 use crate::detector;
 use crate::node::Node;
 use crate::pipeline::Pipeline;
-use crate::rivals::Answer;
 
 /// Bounds of the reconnect backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -110,7 +111,9 @@ async fn open(node: &Node, connector: &Connector) -> Result<Stream, OpenError> {
     let answer = match replies.metadata().get_bin(shop::DESCRIPTION_KEY) {
         Some(value) => {
             let described = value.to_bytes().ok().and_then(|bytes| Description::decode(bytes).ok());
-            Answer::Described(Box::new(described.ok_or(OpenError::Description)?))
+            Answer::Described(Box::new(
+                described.as_ref().and_then(Wire::from_wire).ok_or(OpenError::Description)?,
+            ))
         }
         None => Answer::Older,
     };

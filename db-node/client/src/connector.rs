@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use agora_net::{Dialer, HANDSHAKE_TIMEOUT, HostPort};
 use agora_proto::shop::Wanted;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
+use crate::node::Node;
 use crate::shop_view::ShopView;
 
 /// The limit of a node's status and of its like. Their lists can grow fiftyfold as they are decoded.
@@ -29,6 +30,12 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
+    /// The node's channel for status calls.
+    pub(crate) fn channel(&self, node: &Node) -> Result<Channel, String> {
+        let connect = || self.endpoint(&node.address).map(|endpoint| self.dialer.connect_lazy(&endpoint));
+        node.channel.get_or_init(|| connect().map_err(|error| error.to_string())).clone()
+    }
+
     pub(crate) fn endpoint(&self, address: &HostPort) -> Result<Endpoint, tonic::transport::Error> {
         Ok(address
             .endpoint()?

@@ -4,11 +4,12 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use agora_identity::Store;
 use agora_net::{Dialer, HostPort};
 use agora_proto::common::Code;
 use agora_proto::database::{StatusReply, StatusRequest};
 use agora_proto::news::Notice;
-use agora_proto::shop::{Identity, Store, Wanted};
+use agora_proto::shop::{Identity, Wanted};
 use agora_proto::system::Header;
 use prost::Message;
 
@@ -70,8 +71,9 @@ impl<S: Schema> Database<S> {
     ) -> Self {
         let database =
             Self::build(nodes, options, dialer, Wanted::Shop(Identity::default()), Some(view.clone()));
-        let store = Store::ALL.into_iter().find(|store| store.name() == S::DATABASE).unwrap_or_default();
-        view.register(store, Arc::clone(&database.group.nodes), Arc::clone(&database.group.connected));
+        if let Some(store) = Store::ALL.into_iter().find(|store| store.name() == S::DATABASE) {
+            view.register(store, Arc::clone(&database.group.nodes), Arc::clone(&database.group.connected));
+        }
         database
     }
 

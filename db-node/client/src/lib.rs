@@ -9,7 +9,7 @@
 //! - `group`: the retry loop.
 //! - `attempts`: the retry state of one call, and how it fails.
 //! - `routing`: node selection.
-//! - `rivals`, `shop_view`: which nodes are the shop's, as a rule and as applied to running clients.
+//! - `shop_view`: which nodes are the shop's.
 //! - `node`, `nodes`: the health of one node, and the member list.
 //! - `connector`, `connection`: channel settings, and the task that keeps a stream open.
 //! - `pipeline`: calls in flight on one stream, matched by id.
@@ -35,7 +35,6 @@ mod nodes;
 mod operations;
 mod options;
 mod pipeline;
-mod rivals;
 mod routing;
 mod schema;
 mod shop_view;
@@ -51,11 +50,12 @@ pub use schema::{Commands, Schema};
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use agora_identity::Store;
+
     pub use crate::connector::STATUS_BYTES_MAX;
     pub use crate::operations::{
         any_purchase, last_backup, record_backup, rotate_signing_key, set_disabled, signing_keys,
     };
-    pub use crate::rivals::{Answer, Choice, Heard, Verdict};
     pub use crate::schema::{Customer, Ledger, Product};
-    pub use crate::shop_view::{ShopView, describe};
+    pub use crate::shop_view::ShopView;
 }

@@ -3,15 +3,14 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use agora_identity::caller::{Answer, Verdict};
 use agora_net::HostPort;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::connector::Connector;
 use crate::pipeline::Pipeline;
-use crate::rivals::{Answer, Verdict};
 
 /// How long a node is suspect after a failure. Doubles with each consecutive one.
 const PENALTY_MIN: Duration = Duration::from_millis(100);
@@ -21,7 +20,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) address: HostPort,
     /// For status calls, which bypass the pipeline. Created on first use.
-    channel: OnceLock<Result<Channel, String>>,
+    pub(crate) channel: OnceLock<Result<Channel, String>>,
     /// Cancelled when the node leaves the group or this address.
     removed: CancellationToken,
     state: Mutex<State>,
@@ -59,12 +58,6 @@ impl Node {
         Node { name, address, channel, removed, state: Mutex::new(state), answer: Mutex::default() }
     }
 
-    pub(crate) fn channel(&self, connector: &Connector) -> Result<Channel, String> {
-        let connect =
-            || connector.endpoint(&self.address).map(|endpoint| connector.dialer.connect_lazy(&endpoint));
-        self.channel.get_or_init(|| connect().map_err(|error| error.to_string())).clone()
-    }
-
     /// Ends the node's connection task.
     pub(crate) fn mark_removed(&self) {
         self.removed.cancel();
@@ -94,7 +87,7 @@ impl Node {
     pub(crate) fn set_verdict(&self, verdict: Verdict) {
         let before = std::mem::replace(&mut self.state.lock().verdict, verdict.clone());
         if let (Verdict::Ours | Verdict::Undecided(_), Verdict::Foreign(why)) = (before, verdict) {
-            tracing::warn!(node = self.name, why, "a node is not the shop's, and gets no calls");
+            tracing::warn!(node = self.name, %why, "a node is not the shop's, and gets no calls");
         }
     }
 

@@ -9,12 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use agora_identity::SHRUNK_MEMBERS_MIN;
+use agora_identity::caller::{Answer, Verdict};
 use agora_net::HostPort;
 use agora_proto::database::{MovedMember, RaftMember};
 use parking_lot::{Mutex, RwLock};
 
 use crate::node::Node;
-use crate::rivals::{Answer, SHRUNK_MEMBERS_MIN, Verdict};
 
 /// Nodes by index. A removed one stays until its index is reused.
 pub(crate) type All = Arc<Vec<Arc<Node>>>;

@@ -1,4 +1,4 @@
-//! Applies the rule of [`rivals`](crate::rivals) to the nodes of running clients, whenever an answer changes.
+//! Applies the rule of [`agora_identity::caller`] to the nodes of running clients, whenever an answer changes.
 //!
 //! A node describes itself when it accepts a stream, and ends the stream when that no longer holds. So no call reaches
 //! a group that was not judged, and nothing is polled.
@@ -6,17 +6,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agora_proto::shop::shop_client::ShopClient;
-use agora_proto::shop::{DescribeRequest, Identity, Store};
+use agora_identity::Store;
+use agora_identity::caller::{Answer, Choice, Verdict};
+use agora_identity_wire::Wire;
+use agora_proto::shop;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tonic::Code;
-use tonic::transport::Channel;
 
-use crate::connector::STATUS_BYTES_MAX;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::rivals::{Answer, Choice, Heard, Verdict};
 
 /// Keeps the clients that share it on the stores of one shop. Cheap to clone.
 #[derive(Clone, Default)]
@@ -38,8 +36,8 @@ struct State {
 
 impl ShopView {
     /// See [`Choice::at_least`].
-    pub fn at_least(&self, store: Store) -> Identity {
-        self.0.state.lock().choice.at_least(store)
+    pub fn at_least(&self, store: Store) -> shop::Identity {
+        self.0.state.lock().choice.at_least(store).to_wire()
     }
 
     /// The shop's id, or 0 if none is known.
@@ -62,7 +60,7 @@ impl ShopView {
         let (mut nodes, mut heard) = (Vec::new(), Vec::new());
         for (store, listed, _) in &state.clients {
             for node in listed.all().iter().filter(|node| !node.is_removed()) {
-                heard.push(Heard { store: *store, answer: node.answer.lock().clone() });
+                heard.push((*store, node.answer.lock().clone()));
                 nodes.push(Arc::clone(node));
             }
         }
@@ -70,18 +68,8 @@ impl ShopView {
         let (ours, others): (Vec<_>, Vec<_>) = verdicts.partition(|(_, verdict)| *verdict == Verdict::Ours);
         // In this order, no call sees the id of one shop together with a node of another.
         others.into_iter().for_each(|(node, verdict)| node.set_verdict(verdict));
-        self.0.shop.store(state.choice.at_least(Store::Customer).shop, Ordering::SeqCst);
+        self.0.shop.store(state.choice.at_least(Store::Customer).to_wire().shop, Ordering::SeqCst);
         ours.into_iter().for_each(|(node, verdict)| node.set_verdict(verdict));
         state.clients.iter().for_each(|(.., changed)| changed.notify_waiters());
-    }
-}
-
-/// Asks a node which group and shop it belongs to.
-pub async fn describe(channel: Channel) -> Answer {
-    let mut client = ShopClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
-    match client.describe(DescribeRequest::default()).await {
-        Ok(described) => Answer::Described(Box::new(described.into_inner())),
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Answer::Older,
-        Err(_) => Answer::Silent,
     }
 }

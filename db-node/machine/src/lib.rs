@@ -43,5 +43,5 @@ pub use time::Timestamp;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::system::cluster::{EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS};
-    pub use crate::system::shop::{change_shop, merge_records, shop_command};
+    pub use crate::system::shop::shop_command;
 }

@@ -5,6 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use agora_group::{Failure, GroupHandle};
+use agora_identity::SHRUNK_MEMBERS_MIN;
+use agora_identity::advice::STARTING;
+use agora_identity_wire::{Wire, satisfies};
 use agora_proto::alarm::Kind;
 use agora_proto::message;
 use agora_proto::shop::{Description, Identity, Standing, Store, Wanted};
@@ -29,9 +32,9 @@ struct Shared {
 }
 
 impl Guard {
-    pub fn new(store: Store, group: GroupHandle) -> Guard {
-        let why = super::advice::STARTING.into();
-        let description = watch::Sender::new(message!(Description { store: store.into(), why }));
+    pub fn new(store: agora_identity::Store, group: GroupHandle) -> Guard {
+        let description =
+            watch::Sender::new(message!(Description { store: store.to_wire(), why: STARTING.into() }));
         Guard(Arc::new(Shared {
             group,
             description,
@@ -47,6 +50,7 @@ impl Guard {
             .group
             .alarms()
             .set(Kind::Foreign, (new.standing() == Standing::Foreign).then(|| new.why.clone()));
+        self.0.group.alarms().set_unjudged(new.standing() == Standing::Starting);
         if new.standing() != Standing::Starting {
             self.0.first_judged.get_or_init(Instant::now);
         }
@@ -56,12 +60,12 @@ impl Guard {
             {
                 tracing::info!(identity = %new.identity(), "serving the shop");
             }
-            essence(&std::mem::replace(old, new)) != essence(old)
+            what_callers_use(&std::mem::replace(old, new)) != what_callers_use(old)
         });
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        self.0.description.borrow().standing()
+    pub(super) fn is(&self, standing: agora_identity::Standing) -> bool {
+        self.0.description.borrow().standing() == standing.to_wire()
     }
 
     /// The group raises the same alarm by itself when its peers are of another group.
@@ -86,7 +90,7 @@ impl Guard {
         let own = self.0.description.borrow();
         let is_wanted = match (own.standing(), wanted) {
             (Standing::Serving | Standing::Waiting, Wanted::Any) => true,
-            (Standing::Serving, Wanted::Shop(known)) => own.identity().satisfies(known),
+            (Standing::Serving, Wanted::Shop(known)) => satisfies(own.identity(), known),
             (Standing::Serving | Standing::Foreign, Wanted::Rebuild(group)) => {
                 own.store() == Store::Financial && own.group == group
             }
@@ -147,11 +151,11 @@ impl Guard {
     }
 }
 
-/// What clients go by: the standing, the own group with its size up to three, and all holders.
-fn essence(own: &Description) -> (Standing, Identity, usize, [Option<Identity>; 3]) {
+/// The parts of a description that can change a caller's verdict. A change of any other ends no stream.
+fn what_callers_use(own: &Description) -> (Standing, Identity, usize, [Option<Identity>; 3]) {
     let holder = |store| {
         let holder = own.record.as_ref()?.holder(store)?;
         Some(Identity { generation: holder.generation, group: holder.group, ..own.identity() })
     };
-    (own.standing(), own.identity(), own.members.len().min(3), Store::ALL.map(holder))
+    (own.standing(), own.identity(), own.members.len().min(SHRUNK_MEMBERS_MIN), Store::ALL.map(holder))
 }

@@ -1,28 +1,26 @@
-//! The background task of each member: it exchanges notes, judges its group, and records what it has learned.
+//! The background task of each member: it gossips with the other stores, judges its group, and commits what it learns.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_machine::FIRST_CLUSTER_VERSION;
+use agora_group::{Failure, GroupHandle};
+use agora_identity::advice::{self, Advice};
+use agora_identity::node::{self, Judgement, Verdict};
+use agora_identity::{Change, Description, FIRST_VERSION, Gossip, Record, Report, Standing, Store};
+use agora_identity_wire::Wire;
 use agora_machine::internal::shop_command;
 use agora_net::{Credentials, Dialer};
 use agora_process::internal::ClusterConfig;
-use agora_proto::message;
-use agora_proto::shop::{Change, Description, Note, Record, Standing, Store};
 use futures::future::{Either, join, join_all, select};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::advice::{self, Rival};
 use super::guard::Guard;
-use super::hearsay::{Hearsay, is_new, record_of};
 use super::others::{self, Answer, OtherStore};
 use super::own::Own;
-use super::rules::{self, Judgement, Verdict, partner};
 use crate::args::Kind;
 use crate::member;
 use crate::service::Service;
@@ -43,7 +41,8 @@ pub(super) const GROUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Keeper {
     pub(super) own: Own,
     pub(super) guard: Guard,
-    pub(super) heard: Mutex<Hearsay>,
+    pub(super) gossip: Mutex<Gossip>,
+    started: Instant,
     /// Asks for a new judgement.
     pub(super) wake: Notify,
     service: Service,
@@ -70,19 +69,20 @@ impl Keeper {
             Kind::Product => [Kind::Customer, Kind::Financial],
             Kind::Financial => [Kind::Customer, Kind::Product],
         };
-        let (members, mut listed) = (member::members(kind, config), Vec::new());
+        let (members, mut listed) = (member::members(kind, config), [0; 3]);
         let others = kinds.map(|other| {
             // A financial service that runs without a cluster file has its own address for every process.
             let mut nodes = config.endpoints(other.role()).to_vec();
             nodes.retain(|node| members.values().all(|(_, address)| *address != node.address));
-            let addresses = nodes.iter().map(|node| node.address.clone()).collect();
-            listed.extend(nodes.into_iter().map(|node| (other.store(), node)));
+            listed[other.store() as usize] = nodes.len();
+            let addresses = nodes.into_iter().map(|node| node.address).collect();
             OtherStore::new(other.store(), Dialer::new(credentials, other.role().into()), addresses)
         });
         let keeper = Keeper {
             own: Own { kind, name: name.to_owned(), group, listed: members },
             guard,
-            heard: Mutex::new(Hearsay::new(listed)),
+            gossip: Mutex::new(Gossip::new(listed)),
+            started: Instant::now(),
             wake: Notify::new(),
             service,
             others,
@@ -95,14 +95,14 @@ impl Keeper {
 
     /// Runs until it is dropped. Exchanges have their own loop, so that a store that hangs delays no verdict.
     pub async fn run(self: Arc<Self>) {
-        if is_new(&self.current().await) {
+        if self.current().await.group.is_new {
             // A write before the version has risen would make the group look like an upgraded one.
             let mut applied = self.own.group.shop();
-            let risen = applied.wait_for(|(cluster, _)| cluster.version > FIRST_CLUSTER_VERSION);
+            let risen = applied.wait_for(|(cluster, _)| cluster.version > FIRST_VERSION);
             drop(timeout(others::TIMEOUT, risen).await);
         }
         self.exchange(&self.current().await).await;
-        if self.is_refused() && self.heard.lock().notes().next().is_none() {
+        if self.is_refused() && self.gossip.lock().is_empty() {
             // The databases call a ledger that can't call them.
             drop(timeout(INTERVAL_MAX + others::TIMEOUT, self.wake.notified()).await);
         }
@@ -124,16 +124,16 @@ impl Keeper {
         let (mut applied, mut pace) = (self.own.group.shop(), Pace::default());
         loop {
             applied.mark_unchanged();
-            let heard = self.heard.lock().clone();
+            let gossip = self.gossip.lock().clone();
             let own = self.current().await;
             let judgement = if agora_sabotage::ignores_shop_identity() {
                 Judgement { verdict: Verdict::Serving, record: None, change: None }
             } else {
-                rules::judge(&own, &heard)
+                node::judge(&own, &gossip)
             };
             self.announce(&own, &judgement).await;
             let is_settled = judgement.verdict == Verdict::Serving && judgement.change.is_none();
-            let advance = rules::advance(&own, &heard).filter(|_| is_settled);
+            let advance = node::advance(&own, &gossip).filter(|_| is_settled);
             let due = pace.due(&own, advance.as_ref());
             let change = judgement.change.or(advance.filter(|_| due <= Instant::now()));
             let Some(change) = change else {
@@ -153,12 +153,12 @@ impl Keeper {
     }
 
     /// Waits for the own group.
-    async fn current(&self) -> Note {
+    async fn current(&self) -> Report {
         loop {
-            if let Some(note) = self.own.current(GROUP_TIMEOUT).await {
-                return note;
+            if let Some(report) = self.own.current(GROUP_TIMEOUT).await {
+                return report;
             }
-            if self.guard.standing() == Standing::Starting {
+            if self.guard.is(Standing::Starting) {
                 self.withhold_verdict();
                 sleep(POLL).await;
             } else {
@@ -167,16 +167,29 @@ impl Keeper {
         }
     }
 
-    /// Tells the other stores of `own`, and adds their answers to the hearsay.
-    pub(super) async fn exchange(&self, own: &Note) {
+    pub(super) fn hear(&self, report: Report) {
+        self.gossip.lock().add(self.started.elapsed(), report);
+    }
+
+    /// The other stores that do not answer this node now.
+    pub(super) async fn unreachable(&self) -> Vec<Store> {
+        let (own, others) = (self.own.applied(), self.others.iter().filter(|_| !self.is_refused()));
+        let checks = others.map(async |other| other.is_unreachable(&own).await.then_some(other.store));
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
+    /// Tells the other stores of `own`, and hears their answers.
+    pub(super) async fn exchange(&self, own: &Report) {
         if self.is_refused() {
             return;
         }
         let hear = |store, answer| match answer {
-            Answer::Note(note) => self.heard.lock().add(std::time::Instant::now(), *note),
-            Answer::Unsupported if store == partner(own.store()) => self.heard.lock().is_partner_mute = true,
-            Answer::TlsRefusal if own.store() == Store::Financial && own.members.len() == 1 => {
-                self.heard.lock().is_partner_mute = true;
+            Answer::Report(report) => self.hear(*report),
+            Answer::Unsupported if store == own.group.store.partner() => {
+                self.gossip.lock().is_partner_mute = true
+            }
+            Answer::TlsRefusal if own.group.store == Store::Ledger && own.group.members.len() == 1 => {
+                self.gossip.lock().is_partner_mute = true;
                 *self.refused.lock() = Some(self.dialer.generation());
             }
             _ => {}
@@ -199,67 +212,63 @@ impl Keeper {
         *self.refused.lock() == Some(self.dialer.generation())
     }
 
-    pub(super) async fn commit(&self, change: &Change) -> Result<(), String> {
-        let committed = timeout(GROUP_TIMEOUT, self.service.execute_control(shop_command(change))).await;
-        committed.map_err(|_| "its group does not answer")?.map(drop).map_err(|failure| failure.to_string())
+    pub(super) async fn commit(&self, change: &Change) -> Result<(), Failure> {
+        let committed =
+            timeout(GROUP_TIMEOUT, self.service.execute_control(shop_command(&change.to_wire()))).await;
+        committed.map_err(|_| Failure::Unavailable("its group does not answer".into()))?.map(drop)
     }
 
-    async fn announce(&self, own: &Note, judgement: &Judgement) {
-        let (store, record) = (own.store(), judgement.record.as_ref());
-        match judgement.verdict {
-            Verdict::Serving => self.publish(own, Standing::Serving, String::new(), record),
-            Verdict::Waiting => self.publish(own, Standing::Waiting, advice::waiting(store), record),
+    async fn announce(&self, own: &Report, Judgement { verdict, record, .. }: &Judgement) {
+        let why = match *verdict {
+            Verdict::Serving => String::new(),
+            Verdict::Waiting => advice::waiting(own.group.store),
             Verdict::Foreign(cause) => {
-                if self.guard.standing() != Standing::Foreign {
+                if !self.guard.is(Standing::Foreign) {
                     // The advice takes a moment, in which no call may be served.
                     self.withhold_verdict();
                 }
-                let rival = self.rival(own, record).await;
-                self.publish(own, Standing::Foreign, advice::foreign(store, cause, rival.as_ref()), record);
+                let found = self.find_shops_group(own, record.as_ref()).await;
+                Advice::new(own.group.store, cause, found.as_ref()).to_string()
             }
-        }
+        };
+        self.publish(own, verdict.standing(), why, record.clone());
     }
 
     /// Even without a quorum, a node tells which group it belongs to.
     fn withhold_verdict(&self) {
         let own = self.own.applied();
-        self.publish(&own, Standing::Starting, advice::STARTING.into(), record_of(&own));
+        self.publish(&own, Standing::Starting, advice::STARTING.into(), own.record.clone());
     }
 
-    fn publish(&self, own: &Note, standing: Standing, why: String, record: Option<&Record>) {
-        self.guard.publish(message!(Description {
-            store: own.store,
-            standing: standing.into(),
-            why,
-            group: own.group,
-            generation: own.generation,
-            addresses: own.addresses.clone(),
-            record: record.cloned(),
-            has_new_writes: own.state.as_ref().is_some_and(|state| state.has_new_writes),
-            members: own.members.clone(),
-            is_new: is_new(own),
-        }));
+    fn publish(&self, own: &Report, standing: Standing, why: String, record: Option<Record>) {
+        let mut description = Description { group: own.group.clone(), standing, why, record }.to_wire();
+        description.has_new_writes = own.has_new_writes;
+        self.guard.publish(description);
     }
 
     /// Looks for the shop's own group, at the addresses in the record and in the cluster file.
-    pub(super) async fn rival(&self, own: &Note, record: Option<&Record>) -> Option<Rival> {
-        let holder = record.and_then(|record| record.holder(own.store()));
+    pub(super) async fn find_shops_group(
+        &self,
+        own: &Report,
+        record: Option<&Record>,
+    ) -> Option<(String, Description)> {
+        let recorded = record.and_then(|record| record.entry(own.group.store)).map(|it| it.addresses.clone());
         let listed = self.own.listed.values().map(|(_, address)| address.to_string());
-        let addresses: BTreeSet<_> =
-            holder.into_iter().flat_map(|it| it.addresses.clone()).chain(listed).collect();
+        let addresses: BTreeSet<_> = recorded.into_iter().flatten().chain(listed).collect();
         let asked =
             addresses.into_iter().filter(|_| !self.is_refused()).map(|it| others::describe(&self.dialer, it));
-        let rivals =
-            join_all(asked).await.into_iter().flatten().filter(|(_, it)| rules::is_rival(own, holder, it));
-        rivals.max_by_key(|(_, rival)| rival.standing() == Standing::Serving)
+        let nodes: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        advice::find_shops_group(&own.group, record, &nodes).cloned()
     }
 }
 
 /// Whether a change starts here, so that the other stores should hear of it at once.
-fn is_news(own: &Note, change: &Change) -> bool {
-    let [before, after] = [record_of(own), change.record.as_ref()]
-        .map(|record| record.map(|record| (record.holder(own.store()), record.financial.is_some())));
-    before != after
+fn is_news(own: &Report, change: &Change) -> bool {
+    let (Change::Merge(store, _, after) | Change::Advance(store, _, after)) = change else { return true };
+    own.record.as_ref().is_none_or(|before| {
+        let has_ledger = |record: &Record| record.entry(Store::Ledger).is_some();
+        before.entry(*store) != after.entry(*store) || has_ledger(before) != has_ledger(after)
+    })
 }
 
 /// Spaces a group's advances.
@@ -272,15 +281,15 @@ struct Pace {
 
 impl Pace {
     /// When this member should propose `advance` or, without one, look again.
-    fn due(&mut self, own: &Note, advance: Option<&Change>) -> Instant {
-        let holder = record_of(own).and_then(|record| record.holder(own.store()));
-        let (now, progress) = (Instant::now(), holder.map_or(0, |holder| holder.progress));
+    fn due(&mut self, own: &Report, advance: Option<&Change>) -> Instant {
+        let entry = own.record.as_ref().and_then(|record| record.entry(own.group.store));
+        let (now, progress) = (Instant::now(), entry.map_or(0, |entry| entry.progress));
         if self.progress.take_if(|(seen, _)| *seen != progress).is_some() || advance.is_none() {
             self.due = None;
         }
         let (_, since) = *self.progress.get_or_insert((progress, now));
         let earliest = if progress == 0 { now } else { now.max(since + ADVANCE_INTERVAL) };
-        let rank = own.members.iter().take_while(|name| **name != own.node).count() as u32;
+        let rank = own.group.members.iter().take_while(|name| **name != own.node).count() as u32;
         advance.map_or(now + 2 * INTERVAL_MAX, |_| *self.due.get_or_insert(earliest + STAGGER * rank))
     }
 }

@@ -1,14 +1,16 @@
 //! Calls to the nodes of the other stores, and to other groups of this one.
 //!
-//! Notes go only to the addresses in the cluster file, never to those in the record. Otherwise a copy of a shop that
+//! Reports go only to the addresses in the cluster file, never to those in the record. Otherwise a copy of a shop that
 //! runs elsewhere, as for a drill, would fence the original.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use agora_identity::{Description, NAMES_MAX, Report, Store};
+use agora_identity_wire::Wire;
 use agora_net::{Dialer, HostPort, is_tls_refusal};
 use agora_proto::shop::shop_client::ShopClient;
-use agora_proto::shop::{DescribeRequest, Description, Note, Store};
+use agora_proto::shop::{DescribeRequest, Note};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -16,33 +18,29 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::hearsay::record_of;
-use super::rules::NAMES_MAX;
-
 /// A node that takes longer counts as down.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// After this long without the answer of one node, all are asked.
 const HEDGE_AFTER: Duration = Duration::from_millis(150);
 pub(super) const MESSAGE_BYTES_MAX: usize = 48 << 10;
-/// Three holders of this size and a note's own lists fit into a message, so no merged record outgrows it.
-const HOLDER_BYTES_MAX: usize = 10 << 10;
+/// Three entries of this size and a report's own lists fit into a message, so no merged record outgrows it.
+const ENTRY_BYTES_MAX: usize = 10 << 10;
 
-/// Whether a note is of a known store, and within bounds.
-pub(super) fn is_valid(note: &Note) -> bool {
+/// `None` if the message is malformed or too large.
+pub(super) fn parse(message: &Note) -> Option<Report> {
     let fits = |names: &[String], addresses: &[String]| {
         names.len().max(addresses.len()) <= NAMES_MAX
-            && names.iter().chain(addresses).map(String::len).sum::<usize>() <= HOLDER_BYTES_MAX
+            && names.iter().chain(addresses).map(String::len).sum::<usize>() <= ENTRY_BYTES_MAX
     };
-    let mut holders = Store::ALL.into_iter().filter_map(|store| record_of(note)?.holder(store));
-    Store::ALL.contains(&note.store())
-        && record_of(note).is_none_or(|record| record.id != 0)
-        && fits(&note.members, &note.addresses)
-        && holders.all(|holder| fits(&holder.names, &holder.addresses))
+    Report::from_wire(message).filter(|Report { group, record, .. }| {
+        let mut entries = record.iter().flat_map(|record| record.entries.iter().flatten());
+        fits(&group.members, &group.addresses) && entries.all(|entry| fits(&entry.names, &entry.addresses))
+    })
 }
 
 /// What a node has answered.
 pub(super) enum Answer {
-    Note(Box<Note>),
+    Report(Box<Report>),
     /// Its build lacks the service.
     Unsupported,
     TlsRefusal,
@@ -64,9 +62,20 @@ impl OtherStore {
         OtherStore { store, dialer, nodes, preferred: AtomicUsize::new(usize::MAX) }
     }
 
-    /// Sends `own`, until a node answers with a current note of the same shop. Returns whether one has. A new node asks
-    /// all at once; from then on, one call is enough in a sound shop.
-    pub async fn exchange(&self, own: &Note, hear: &(dyn Fn(Store, Answer) + Sync)) -> bool {
+    /// Whether it has nodes in the cluster file, and none of them answers.
+    pub async fn is_unreachable(&self, own: &Report) -> bool {
+        let has_answered = AtomicBool::new(self.nodes.is_empty());
+        let hear = |_, answer| {
+            _ = has_answered
+                .fetch_or(matches!(answer, Answer::Report(_) | Answer::Unsupported), Ordering::Relaxed)
+        };
+        self.exchange(own, &hear).await;
+        !has_answered.into_inner()
+    }
+
+    /// Sends `own`, until a node with a quorum confirms the shop. Returns whether one has. A new node asks all at once;
+    /// from then on, one call is enough in a sound shop.
+    pub async fn exchange(&self, own: &Report, hear: &(dyn Fn(Store, Answer) + Sync)) -> bool {
         let preferred = self.preferred.swap(usize::MAX, Ordering::Relaxed);
         let ask = |index| async move {
             if preferred != index && preferred != usize::MAX {
@@ -76,7 +85,7 @@ impl OtherStore {
         };
         let mut asked: FuturesUnordered<_> = (0..self.nodes.len()).map(ask).collect();
         while let Some((index, answer)) = asked.next().await {
-            let confirms = matches!(&answer, Answer::Note(note) if confirms(own, note));
+            let confirms = matches!(&answer, Answer::Report(report) if report.confirms(own));
             hear(self.store, answer);
             if confirms {
                 self.preferred.store(index, Ordering::Relaxed);
@@ -86,7 +95,7 @@ impl OtherStore {
         false
     }
 
-    async fn ask(&self, index: usize, own: &Note) -> Answer {
+    async fn ask(&self, index: usize, own: &Report) -> Answer {
         let (address, idle) = &self.nodes[index];
         // A connection is put back only after an answer, since one to a vanished machine would never fail.
         let Some(mut client) = idle.lock().take().or_else(|| client(&self.dialer, address)) else {
@@ -94,27 +103,17 @@ impl OtherStore {
         };
         let is_unsupported =
             |status: &Status| matches!(status.code(), Code::Unimplemented | Code::PermissionDenied);
-        match timeout(TIMEOUT, client.exchange(own.clone())).await {
-            Ok(Ok(note)) if is_valid(note.get_ref()) && note.get_ref().store() == self.store => {
+        match timeout(TIMEOUT, client.exchange(own.to_wire())).await {
+            Ok(Ok(message)) => {
                 *idle.lock() = Some(client);
-                Answer::Note(Box::new(note.into_inner()))
+                let report = parse(message.get_ref()).filter(|report| report.group.store == self.store);
+                report.map_or(Answer::Nothing, |report| Answer::Report(Box::new(report)))
             }
             Ok(Err(status)) if is_tls_refusal(&status) => Answer::TlsRefusal,
             Ok(Err(status)) if is_unsupported(&status) => Answer::Unsupported,
             _ => Answer::Nothing,
         }
     }
-}
-
-/// A superseded group or an old copy may not know the latest about the asker.
-fn confirms(own: &Note, note: &Note) -> bool {
-    let Some((known, theirs)) = record_of(own).zip(record_of(note)) else { return false };
-    let is_superseded = [known, theirs]
-        .iter()
-        .filter_map(|it| it.holder(note.store()))
-        .any(|it| it.generation > note.generation);
-    let is_outdated = note.state.as_ref().is_some_and(|state| state.is_outdated);
-    note.is_current && known.id == theirs.id && !is_superseded && !is_outdated
 }
 
 fn client(dialer: &Dialer, address: &HostPort) -> Option<ShopClient<Channel>> {
@@ -124,8 +123,6 @@ fn client(dialer: &Dialer, address: &HostPort) -> Option<ShopClient<Channel>> {
 
 pub(super) async fn describe(dialer: &Dialer, address: String) -> Option<(String, Description)> {
     let mut client = client(dialer, &address.parse().ok()?)?;
-    Some((
-        address,
-        timeout(TIMEOUT, client.describe(DescribeRequest::default())).await.ok()?.ok()?.into_inner(),
-    ))
+    let described = timeout(TIMEOUT, client.describe(DescribeRequest::default())).await.ok()?.ok()?;
+    Some((address, Description::from_wire(described.get_ref())?))
 }

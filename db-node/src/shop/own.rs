@@ -1,20 +1,21 @@
-//! Reads this node's note from its group.
+//! Reads this node's report from its group.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use agora_group::GroupHandle;
 use agora_group::internal::Peers;
-use agora_machine::FIRST_CLUSTER_VERSION;
-use agora_machine::internal::IDENTITY;
+use agora_identity::{
+    ClusterId, FIRST_VERSION, Generation, Group, NAMES_MAX, RECORD_VERSION, Report, State, Store,
+};
+use agora_identity_wire::Wire;
 use agora_proto::common::Role;
-use agora_proto::shop::{Note, State, Store};
+use agora_proto::ledger;
 use agora_proto::v1::{customer, product};
-use agora_proto::{ledger, message};
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::timeout;
 
-use super::rules::NAMES_MAX;
 use crate::args::Kind;
 use crate::node::barrier_query;
 
@@ -35,47 +36,49 @@ struct Contents {
 
 impl Own {
     /// What this node has applied, which may lag.
-    pub fn applied(&self) -> Note {
-        self.note(Contents::default())
+    pub fn applied(&self) -> Report {
+        self.report(Contents::default())
     }
 
     /// The same after a linearizable read. `None` if the group does not answer within `patience`.
-    pub async fn current(&self, patience: Duration) -> Option<Note> {
+    pub async fn current(&self, patience: Duration) -> Option<Report> {
         if self.group.protocol_status().not_ready_because.is_some() {
             return None;
         }
-        let mut note = self.note(timeout(patience, self.read()).await.ok()??);
-        note.is_current = true;
-        Some(note).filter(|note| !note.members.is_empty())
+        let report = self.report(timeout(patience, self.read()).await.ok()??);
+        (!report.group.members.is_empty()).then_some(Report { has_quorum: true, ..report })
     }
 
-    fn note(&self, contents: Contents) -> Note {
+    fn report(&self, contents: Contents) -> Report {
         let (cluster, state) = self.group.shop().borrow().clone();
-        let (list, mut state) = (self.group.members(), State::clone(&state));
+        let State { record, is_new, is_outdated, has_new_writes } =
+            State::from_wire(&state).unwrap_or_default();
         // A restored or recovered group is the shop's own, whatever it holds.
         let is_empty = contents.is_empty && cluster.id_floor == 0;
         // A group is ready a moment before its members' reports raise the version, which marks it as new.
-        let accepts_identity =
-            cluster.members.values().flatten().all(|report| report.max_version >= IDENTITY);
-        state.is_new |= is_empty && cluster.version == FIRST_CLUSTER_VERSION && accepts_identity;
+        let will_record =
+            cluster.members.values().flatten().all(|report| report.max_version >= RECORD_VERSION);
+        let is_new = is_new || is_empty && cluster.version == FIRST_VERSION && will_record;
+        let list = self.group.members();
         let members =
             list.members.into_iter().take(NAMES_MAX).map(|member| match self.listed.get(&member.seat) {
                 Some((name, address)) if member.name.is_empty() => (name.clone(), address.to_string()),
                 _ => (member.name, member.address),
             });
         let (members, addresses) = members.unzip();
-        message!(Note {
-            store: self.kind.store().into(),
-            group: list.group,
-            generation: cluster.id_floor,
+        let (cluster_id, generation) =
+            (NonZeroU64::new(list.group).map(ClusterId), Generation(cluster.id_floor));
+        Report {
             node: self.name.clone(),
-            members,
-            addresses,
-            state: Some(state),
+            group: Group { store: self.kind.store(), cluster_id, generation, members, addresses, is_new },
+            has_quorum: false,
+            record,
+            is_outdated,
+            has_new_writes,
             cluster_version: cluster.version,
             is_empty,
-            refers_to: contents.refers_to.iter().map(|store| i32::from(*store)).collect(),
-        })
+            refers_to: contents.refers_to.to_vec(),
+        }
     }
 
     async fn read(&self) -> Option<Contents> {
@@ -109,7 +112,7 @@ impl Own {
         {
             let response = self.query(customer::Query::from(question).encode_to_vec()).await?;
             let refers_to: &[_] = match customer::Response::decode(response).ok()?.body? {
-                PurchaseId(id) if !id.is_empty() => &[Store::Product, Store::Financial],
+                PurchaseId(id) if !id.is_empty() => &[Store::Product, Store::Ledger],
                 Account(_) => &[],
                 _ => continue,
             };

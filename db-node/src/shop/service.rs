@@ -1,23 +1,22 @@
 //! The `Shop` service.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use agora_group::Seed;
+use agora_identity::advice::{self, Advice};
+use agora_identity::node::{self, Obstacle, Verdict};
+use agora_identity::{Change, Generation, Report, Store};
+use agora_identity_wire::Wire;
 use agora_net::{Caller, CertRole};
 use agora_proto::message;
-use agora_proto::shop::change::Kind;
 use agora_proto::shop::shop_server::{Shop, ShopServer};
-use agora_proto::shop::{DescribeRequest, Description, Note, RecoverReply, RecoverRequest, Standing, Store};
+use agora_proto::shop::{DescribeRequest, Description, Note, RecoverReply, RecoverRequest, Standing};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::advice;
-use super::hearsay::{is_new, record_of};
 use super::keeper::{GROUP_TIMEOUT, Keeper};
-use super::others::{self, MESSAGE_BYTES_MAX, is_valid};
-use super::rules::{self, Cause, Verdict};
+use super::others::{self, MESSAGE_BYTES_MAX};
 
 pub(crate) struct ShopService {
     keeper: Arc<Keeper>,
@@ -30,50 +29,37 @@ impl Keeper {
         ShopServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    async fn read_own(&self) -> Result<Note, Status> {
+    async fn read_own(&self) -> Result<Report, Status> {
         self.own.current(GROUP_TIMEOUT).await.ok_or_else(|| Status::unavailable("its group has no quorum"))
     }
 
     /// Returns the verdict that the group had.
     async fn recover(&self, request: RecoverRequest) -> Result<Verdict, Status> {
         self.exchange(&self.read_own().await?).await;
-        let heard = self.heard.lock().clone();
+        let gossip = self.gossip.lock().clone();
         let own = self.read_own().await?;
-        let (store, judgement) = (own.store(), rules::judge(&own, &heard));
-        let refuse = |why: &str| Err(Status::failed_precondition(why));
+        let (store, judgement) = (own.group.store, node::judge(&own, &gossip));
+        let refuse = |why: String| Err(Status::failed_precondition(why));
         let cause = match judgement.verdict {
-            _ if own.group != request.group => return refuse("this node belongs to another group"),
+            _ if own.to_wire().group != request.group => {
+                return refuse("this node belongs to another group".into());
+            }
             Verdict::Serving => return self.until_serving().await.map(|()| Verdict::Serving),
             Verdict::Waiting => return Err(Status::unavailable(advice::waiting(store))),
             Verdict::Foreign(cause) => cause,
         };
-        if let Some(rival) = self.rival(&own, judgement.record.as_ref()).await {
-            return refuse(&format!("nothing is lost yet. {}", advice::remedy(store, Some(&rival))));
-        }
-        let has_own_ids =
-            is_new(&own) && !own.is_empty && matches!(cause, Cause::Stranger | Cause::OtherShop);
-        if has_own_ids && store != Store::Financial {
-            return refuse(
-                "its group may have given out ids that the shop has used: start it on empty directories first",
-            );
-        }
-        if (store, cause) == (Store::Financial, Cause::OtherShop) {
-            return refuse(&advice::foreign(store, cause, None));
-        }
-        if !rules::can_record(&own) && is_new(&own) {
-            return Err(Status::unavailable("not all its members have started"));
-        } else if !rules::can_record(&own) {
-            return refuse(
-                "its group needs cluster version 9: upgrade its members, and lift their `max_cluster_version`",
-            );
-        }
-        let recover = rules::recover(&own, &heard, Seed::id_floor_after);
-        let recover =
-            recover.ok_or_else(|| Status::unavailable("both databases must answer, and be the shop's"))?;
-        if request.prepare {
-            self.commit(&rules::change(Kind::Suspend, &own, None)).await.map_err(Status::unavailable)?;
-        } else {
-            self.commit(&recover).await.map_err(Status::unavailable)?;
+        let found = self.find_shops_group(&own, judgement.record.as_ref()).await;
+        let advice = Advice::new(store, cause, found.as_ref());
+        let change = match node::recover(&own, &gossip, |former| Generation(Seed::id_floor_after(former.0))) {
+            _ if found.is_some() => return refuse(format!("nothing is lost yet: {advice}")),
+            Ok(_) if request.prepare => Change::Suspend,
+            Ok(recover) => recover,
+            Err(Obstacle::OtherShopsLedger) => return refuse(advice.to_string()),
+            Err(lasting @ (Obstacle::UsedIds | Obstacle::OldVersion)) => return refuse(lasting.to_string()),
+            Err(passing) => return Err(Status::unavailable(passing.to_string())),
+        };
+        self.commit(&change).await.map_err(|failure| Status::unavailable(failure.to_string()))?;
+        if !request.prepare {
             tracing::warn!(?cause, "an operator has made this group the shop's");
             self.exchange(&self.read_own().await?).await;
             self.until_serving().await?;
@@ -95,30 +81,33 @@ impl Keeper {
 
 #[tonic::async_trait]
 impl Shop for ShopService {
-    async fn describe(&self, _: Request<DescribeRequest>) -> Result<Response<Description>, Status> {
-        Ok(Response::new(self.keeper.guard.describe()))
+    async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<Description>, Status> {
+        let unreachable =
+            if request.get_ref().check_links { self.keeper.unreachable().await } else { Vec::new() };
+        let mut description = self.keeper.guard.describe();
+        description.unreachable = unreachable.iter().map(Wire::to_wire).collect();
+        Ok(Response::new(description))
     }
 
     async fn exchange(&self, request: Request<Note>) -> Result<Response<Note>, Status> {
         let caller = request.extensions().get().copied().unwrap_or(Caller::Tls(None));
-        let (keeper, note) = (&self.keeper, request.into_inner());
-        if !is_valid(&note) || note.store() == keeper.own.kind.store() {
-            return Err(Status::invalid_argument("not a note of another store"));
-        }
-        let role = match note.store() {
+        let keeper = &self.keeper;
+        let report = others::parse(request.get_ref()).filter(|it| it.group.store != keeper.own.kind.store());
+        let report = report.ok_or_else(|| Status::invalid_argument("not a report of another store"))?;
+        let role = match report.group.store {
             Store::Customer => CertRole::Customer,
             Store::Product => CertRole::Product,
-            _ => CertRole::Financial,
+            Store::Ledger => CertRole::Financial,
         };
         caller.require(&[role]).map_err(Status::permission_denied)?;
         let applied = keeper.own.applied();
-        let is_known = record_of(&note).is_some() && record_of(&note) == record_of(&applied);
-        keeper.heard.lock().add(Instant::now(), note);
-        if !is_known || keeper.guard.standing() != Standing::Serving {
+        let is_known = report.record.is_some() && report.record == applied.record;
+        keeper.hear(report);
+        if !is_known || !keeper.guard.is(agora_identity::Standing::Serving) {
             keeper.wake.notify_one();
         }
-        // A record is evidence even from a node without a quorum.
-        Ok(Response::new(keeper.own.current(others::TIMEOUT / 2).await.unwrap_or(applied)))
+        // A node without a quorum can still pass on what was committed.
+        Ok(Response::new(keeper.own.current(others::TIMEOUT / 2).await.unwrap_or(applied).to_wire()))
     }
 
     async fn recover(&self, request: Request<RecoverRequest>) -> Result<Response<RecoverReply>, Status> {

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use agora_db_client::internal::Store;
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
-use agora_proto::shop::Store;
 use agora_proto::v1::customer::{self, Address};
 use agora_proto::v1::product::ReservationState;
 use futures::FutureExt;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use agora_proto::alarm::{Alarm, Kind};
 use agora_proto::message;
@@ -11,7 +12,10 @@ const KINDS: [Kind; 5] = [Kind::Foreign, Kind::Damaged, Kind::Stuck, Kind::Delet
 
 /// The raised alarms, each with its cause and remedy. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Alarms(Arc<RwLock<BTreeMap<(Kind, Origin), String>>>);
+pub struct Alarms {
+    raised: Arc<RwLock<BTreeMap<(Kind, Origin), String>>>,
+    is_unjudged: Arc<AtomicBool>,
+}
 
 /// Both may raise the same kind, and neither must clear the other's alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,10 +35,20 @@ impl Alarms {
         self.update(kind, Origin::Replication, detail);
     }
 
+    /// Says whether the node has yet to find out if its group is foreign.
+    #[doc(hidden)]
+    pub fn set_unjudged(&self, is_unjudged: bool) {
+        self.is_unjudged.store(is_unjudged, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_known_to_be_the_shops(&self) -> bool {
+        !self.is_unjudged.load(Ordering::Relaxed) && !self.is_raised(Kind::Foreign)
+    }
+
     fn update(&self, kind: Kind, origin: Origin, detail: Option<String>) {
         let before = match detail.clone() {
-            Some(detail) => self.0.write().insert((kind, origin), detail),
-            None => self.0.write().remove(&(kind, origin)),
+            Some(detail) => self.raised.write().insert((kind, origin), detail),
+            None => self.raised.write().remove(&(kind, origin)),
         };
         match (before, detail) {
             (None, Some(detail)) => tracing::error!(alarm = label(kind), "{detail}"),
@@ -44,13 +58,13 @@ impl Alarms {
     }
 
     pub fn list(&self) -> Vec<Alarm> {
-        let mut raised = Vec::from_iter(self.0.read().clone());
+        let mut raised = Vec::from_iter(self.raised.read().clone());
         raised.dedup_by_key(|((kind, _), _)| *kind);
         raised.into_iter().map(|((kind, _), detail)| message!(Alarm { kind: kind.into(), detail })).collect()
     }
 
     pub fn is_raised(&self, kind: Kind) -> bool {
-        self.0.read().keys().any(|(raised, _)| *raised == kind)
+        self.raised.read().keys().any(|(raised, _)| *raised == kind)
     }
 
     /// Why the node takes no commands, and so is not ready.
@@ -64,7 +78,11 @@ impl Alarms {
     }
 
     fn first_except(&self, harmless: &[Kind]) -> Option<String> {
-        self.0.read().iter().find(|((kind, _), _)| !harmless.contains(kind)).map(|(_, detail)| detail.clone())
+        self.raised
+            .read()
+            .iter()
+            .find(|((kind, _), _)| !harmless.contains(kind))
+            .map(|(_, detail)| detail.clone())
     }
 
     /// Sets the gauge of each kind.

@@ -1,5 +1,7 @@
 //! A node's status, and how either protocol publishes it.
 
+use agora_identity::Generation;
+use agora_identity::advice::CLAIMED;
 use agora_net::HostPort;
 use agora_proto::alarm::Kind;
 use tokio::sync::watch;
@@ -15,9 +17,6 @@ use crate::snapshot::{Progress, needed_bytes};
 const OLD_COPY: &str = "its data directory is an old copy, which lacks later votes and acknowledged writes, so it takes \
      no part in its group: give it an empty directory with `agora replace-node`. If the \
      other nodes are no majority, run `agora recover` on the one with the newest data";
-const STRAY: &str = "this node bootstrapped a group of its own, but another group has it as a member: stop it, give it \
-     the current cluster file, and empty its directory. If the other group is the obsolete one, stop that for good and \
-     restart this node instead";
 
 /// A node's view of its group. Positions are slots or log indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,21 +150,19 @@ impl Publisher {
         let (notes, refusal) = (self.links.notes(), self.snapshot_refusal());
         notes.update(status.applied, self.retention.snapshot_bytes());
         notes.alarms.set_from_replication(Kind::Damaged, notes.is_old_copy().then(|| OLD_COPY.into()));
-        notes.alarms.set_from_replication(Kind::Foreign, self.is_stray().then(|| STRAY.into()));
+        let generation = Generation(self.clock.system().map_or(0, |system| system.cluster.id_floor));
+        notes
+            .alarms
+            .set_from_replication(Kind::Foreign, self.links.is_claimed(generation).then(|| CLAIMED.into()));
         notes.alarms.set_from_replication(Kind::NoRoom, refusal.clone());
         status.not_ready_because = refusal.or_else(|| self.cause(quorum)).or(status.not_ready_because);
+        notes.set_ready(status.not_ready_because.is_none());
         if let Some(why) = &mut status.not_ready_because {
             why.extend(self.snapshot.describe());
         }
         let unreachable = self.links.unreachable();
         self.diagnostics.send_modify(|diagnostics| diagnostics.unreachable = unreachable);
         self.status.send_replace(status);
-    }
-
-    /// Nodes with a stale cluster file bootstrap beside a group that could not reach them in time. A group with an id
-    /// floor was restored or recovered instead, so its callers are those of the group that it replaced.
-    fn is_stray(&self) -> bool {
-        self.links.is_claimed() && self.clock.system().is_none_or(|system| system.cluster.id_floor == 0)
     }
 
     fn snapshot_refusal(&self) -> Option<String> {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::dedup::ANSWERS_BYTES_MAX;
 
 /// The version in force at the start of every log.
-pub const FIRST_CLUSTER_VERSION: u32 = 2;
+pub const FIRST_CLUSTER_VERSION: u32 = agora_identity::FIRST_VERSION;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
 pub const CLUSTER_VERSION: u32 = EVENTS;
@@ -16,7 +16,7 @@ pub const CLUSTER_VERSION: u32 = EVENTS;
 pub const EVENTS: u32 = 10;
 /// Adds the shop's identity. Erases expired responses, and the address of a purchase that completes after its parties
 /// have left.
-pub const IDENTITY: u32 = 9;
+pub const IDENTITY: u32 = agora_identity::RECORD_VERSION;
 /// Adds delivery addresses, shipping, refunds, item details and category names.
 pub const ORDERS: u32 = 8;
 /// Adds the rotation of the JWT key, and the date of the last backup.

@@ -170,7 +170,7 @@ impl System {
             return false;
         };
         let mut id_floor = self.cluster.id_floor;
-        self.update_shop(|state| shop::change_shop(state, &mut id_floor, &change));
+        self.update_shop(|state| shop::apply(state, &mut id_floor, &change));
         if id_floor != self.cluster.id_floor {
             Arc::make_mut(&mut self.cluster).id_floor = id_floor;
             self.cluster_row.insert((), ClusterState::clone(&self.cluster));

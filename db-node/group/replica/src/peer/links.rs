@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_identity::Generation;
 use agora_net::HostPort;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -122,11 +123,11 @@ impl Links {
         self.of(node.member(), |link| (link.connection.as_ref()?.peer == node).then(|| link.note.fitness()))
     }
 
-    /// Whether another group has called this node as its member, from at least as many nodes outside this group as are
-    /// in it. Fewer may be the leftovers of a former group, which must not stop this one.
-    pub(crate) fn is_claimed(&self) -> bool {
+    /// Whether a group with a better claim to this node has called it as its member.
+    pub(crate) fn is_claimed(&self, generation: Generation) -> bool {
         let (peers, callers) = (self.0.by_member.read(), self.notes().foreign_callers.lock());
-        callers.iter().filter(|caller| !peers.contains_key(caller)).count() > peers.len()
+        let outsiders = callers.iter().filter(|caller| !peers.contains_key(caller)).count();
+        agora_identity::node::is_claimed(generation, peers.len() + 1, outsiders)
     }
 
     /// Queues a one-way message. `None` if the member is not connected; an error if its queue is full.

@@ -1,7 +1,7 @@
 //! What members tell each other about themselves in every handshake and keepalive, under either protocol.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use agora_proto::alarm::Kind;
 use parking_lot::Mutex;
@@ -32,6 +32,9 @@ pub struct Note {
     is_alarmed: bool,
     #[prost(bool, tag = "105")]
     is_damaged: bool,
+    /// The sender has a quorum and serves, so it speaks for its group.
+    #[prost(bool, tag = "106")]
+    pub(super) is_serving: bool,
 }
 
 /// How fit a node is to lead, in ascending order.
@@ -66,8 +69,9 @@ pub struct Notes {
     pub alarms: Alarms,
     /// A simulated disk has none.
     pub(super) lineage: Option<Lineage>,
-    /// The member ids of the nodes of other groups that have called this one since it started.
+    /// The member ids of the nodes of other groups that were serving when they last called this one.
     pub(super) foreign_callers: Mutex<BTreeSet<usize>>,
+    is_ready: AtomicBool,
     applied: AtomicU64,
     snapshot_bytes: AtomicU64,
 }
@@ -80,6 +84,10 @@ impl Notes {
     pub(crate) fn update(&self, applied: u64, snapshot_bytes: u64) {
         self.applied.store(applied, Ordering::Relaxed);
         self.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_ready(&self, is_ready: bool) {
+        self.is_ready.store(is_ready, Ordering::Relaxed);
     }
 
     pub fn fitness(&self) -> Fitness {
@@ -110,6 +118,7 @@ impl Notes {
             snapshot_bytes: self.snapshot_bytes.load(Ordering::Relaxed),
             is_alarmed: self.alarms.against_commands().is_some(),
             is_damaged: self.alarms.is_raised(Kind::Damaged),
+            is_serving: self.is_ready.load(Ordering::Relaxed) && self.alarms.is_known_to_be_the_shops(),
             ..Note::default()
         }
     }
