@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
-use agora_process::{ClusterFile, Role};
+use agora_process::{ClusterFile, FreePorts, Role};
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Store};
 use serde_json::json;
@@ -243,6 +243,26 @@ async fn commands_pass_over_a_stray_node_and_replace_it() {
     shop.run("recover product --accept-loss", 1, "different groups");
     replace(&["product-1"], &shop.file.data);
     shop.until_health(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_warns_while_a_store_cannot_reach_another() {
+    let shop = Shop::open(1, 1).await;
+    assert!(!shop.until_health(0, &[]).contains("can't reach"));
+    shop.run("kill product-1", 0, "");
+    // Its own machine has a file with a wrong address.
+    let (mut wrong, mut ports) = (shop.file.clone(), FreePorts::claim(1).unwrap());
+    wrong.customer[0].address = ports.next().unwrap();
+    fs::write(shop.home.path().join("wrong.toml"), wrong.to_toml().unwrap()).unwrap();
+    let node =
+        Background(command_in(shop.home.path(), "serve product-1 --config wrong.toml").spawn().unwrap());
+    let warning = "warning: product-1: can't reach the customer database";
+    assert!(
+        !until_health(shop.home.path(), "--config small.toml", 0, &[warning]).contains("reach the ledger")
+    );
+    drop(node);
+    restart("product-1", &shop.file.data);
+    assert!(!shop.until_health(0, &[]).contains("can't reach"));
 }
 
 fn copy(directory: &Path, into: &Path) {

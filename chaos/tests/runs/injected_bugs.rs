@@ -122,13 +122,13 @@ fn skipped_events_are_found_by_the_checks_of_the_feeds_and_by_no_other() {
     assert_eq!(broken, "events, feeds");
 }
 
-/// The plan begins by emptying a store, and this seed picks a database, whose wrong answers the history alone shows.
+/// The second mishap empties a store, and this seed picks a database, whose wrong answers the history alone shows.
 #[test]
 #[ignore = "slow"]
 fn an_ignored_shop_identity_is_found_by_health_and_by_wrong_answers() {
     let mut run = Run::start("--plan mishaps --seconds 5 --no-power-cut", 21, Some("ignore-shop-identity"));
     // The final state is not needed, and the purchases that the bug has broken may never settle.
-    run.tool.wait_for_output("fault ended");
+    run.tool.wait_for_output("-1: fault ended");
     run.tool.signal(Signal::SIGINT);
     let found = violations(&run.ends_with(1));
     let has = |words: &str| found.iter().any(|violation| violation.contains(words));

@@ -412,7 +412,7 @@ fn needed_because(ready: usize, members: usize) -> String {
     match members {
         1 => "it is its group's only member, so no other node has its data. If the group has grown, use the current \
               cluster file. Otherwise try `agora backup` while it still runs, and `agora restore` the latest backup. Or \
-              start it on an empty directory, and run `agora recover financial` for a ledger, or `agora recover \
+              move its directory aside, start it, and run `agora recover financial` for a ledger, or `agora recover \
               customer|product --accept-loss` to go on without the data"
             .into(),
         _ => format!(

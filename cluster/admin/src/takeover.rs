@@ -60,14 +60,14 @@ impl Takeover {
                         agora_identity::Description::from_wire(own)
                             .is_some_and(|it| !it.group.is_minority(config.endpoints(role).len())),
                         "the group that answers lacks most nodes of the cluster file: start them all with that file, \
-                         on their own data or else on empty directories"
+                         on their own data or, if that is lost, with their directories moved aside"
                     );
                     own.group
                 }
                 (Err(why), None) => {
                     ensure!(
                         began.elapsed() < timeout,
-                        "{why}; start its nodes, if need be on empty directories"
+                        "{why}; start its nodes, if need be with their directories moved aside"
                     );
                     sleep(RETRY_INTERVAL).await;
                     continue;

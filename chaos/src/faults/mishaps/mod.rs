@@ -5,9 +5,12 @@
 //! and no wrong answer.
 
 mod files;
+mod leftovers;
 mod operator;
+mod run;
 mod verdict;
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -20,10 +23,15 @@ use rand::seq::SliceRandom;
 
 use super::{Fault, Step, Target};
 
-/// A round has each mishap in each group.
-const ROUND: usize = Mishap::ALL.len() * Role::GROUPS.len();
+/// The mishaps of a round that raise no alarm, with the group that must keep serving.
+const HARMLESS: [(Mishap, Role); 4] = [
+    (RecoveredAlone, Role::Product),
+    (MissedRestore, Role::Customer),
+    (MissedRestoreAlone, Role::Customer),
+    (RecoveredAlone, Role::Customer),
+];
 /// The first round fits into the default length of a plan, although carrying it out takes longer.
-const FIRST_ROUND_EVERY: Duration = Duration::from_secs(3);
+const FIRST_ROUND_EVERY: Duration = Duration::from_millis(1_800);
 const FIRST_ROUND_LASTS_MS: Range<u64> = 1_000..2_000;
 /// Some later mishaps last longer than the progress check allows writes to stall.
 const LASTS_MS: Range<u64> = 1_000..15_000;
@@ -44,12 +52,21 @@ pub(crate) enum Mishap {
     FlippedBits,
     /// A directory is deleted under its running node.
     DeletedDirectory,
+    /// A member of another shop's ledger of three calls this shop's ledger of one.
+    LeftoverCaller,
+    /// One node starts on the result of `agora recover`, and its peers stay on their data.
+    RecoveredAlone,
+    /// One node of each database belongs to another shop, and then the other product nodes stop.
+    MissedRestore,
+    /// The ledger stops too, and the other customer nodes restart.
+    MissedRestoreAlone,
 }
 
-use Mishap::{DeletedDirectory, EmptyStore, FlippedBits, OldDirectory, OldStore, StaleFile};
+use Mishap::*;
 
 impl Mishap {
-    const ALL: [Mishap; 6] = [EmptyStore, OldStore, StaleFile, OldDirectory, FlippedBits, DeletedDirectory];
+    const ALARMING: [Mishap; 6] =
+        [EmptyStore, OldStore, StaleFile, OldDirectory, FlippedBits, DeletedDirectory];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -59,6 +76,10 @@ impl Mishap {
             OldDirectory => "old-directory",
             FlippedBits => "flipped-bits",
             DeletedDirectory => "deleted-directory",
+            LeftoverCaller => "leftover-caller",
+            RecoveredAlone => "recovered-alone",
+            MissedRestore => "missed-restore",
+            MissedRestoreAlone => "missed-restore-alone",
         }
     }
 
@@ -71,12 +92,13 @@ impl Mishap {
         matches!(self, FlippedBits | DeletedDirectory)
     }
 
-    /// The alarm that each victim must raise.
-    fn alarm(self) -> alarm::Kind {
+    /// The alarm that each victim must raise. `None` if the victims have no quorum, and so can't know.
+    fn alarm(self) -> Option<alarm::Kind> {
         match self {
-            EmptyStore | OldStore | StaleFile => alarm::Kind::Foreign,
-            OldDirectory | FlippedBits => alarm::Kind::Damaged,
-            DeletedDirectory => alarm::Kind::Deleted,
+            EmptyStore | OldStore | StaleFile => Some(alarm::Kind::Foreign),
+            OldDirectory | FlippedBits => Some(alarm::Kind::Damaged),
+            DeletedDirectory => Some(alarm::Kind::Deleted),
+            LeftoverCaller | RecoveredAlone | MissedRestore | MissedRestoreAlone => None,
         }
     }
 
@@ -106,28 +128,41 @@ pub(crate) fn configure(config: &mut ClusterConfig) {
     for (role, count) in [(Role::Customer, 3), (Role::Product, 3), (Role::Buyer, 2), (Role::Seller, 2)] {
         config.endpoints_mut(role).truncate(count);
     }
+    // The ledger gets its other two members after the first mishap.
+    config.endpoints_mut(Role::Financial).truncate(1);
     // History reaches its files within seconds, and the scrub reads them as soon.
     config.history.cache_mebibytes = Some(0);
     config.history.scrub_interval_s = 5;
 }
 
-/// Each round begins with an emptied store, and has all kinds and all groups among its first six steps.
+/// A round has each alarming mishap in each group. It begins with an emptied store, and its first nine steps have all
+/// kinds and all groups.
+fn round(rng: &mut StdRng) -> Vec<(Mishap, Role)> {
+    let (mut mishaps, mut roles) = (Mishap::ALARMING, Role::GROUPS);
+    mishaps[1..].shuffle(rng);
+    roles.shuffle(rng);
+    let step =
+        |index: usize| (mishaps[index % mishaps.len()], roles[(index + index / mishaps.len()) % roles.len()]);
+    let mut round: Vec<_> = (0..mishaps.len() * roles.len()).map(step).collect();
+    round.splice(mishaps.len()..mishaps.len(), HARMLESS);
+    round
+}
+
+/// The first mishap happens only once, since it needs a ledger of one.
 pub(super) fn steps(length: Duration, rng: &mut StdRng) -> Vec<(Step, Mishap)> {
-    let (mut mishaps, mut roles) = (Mishap::ALL, Role::GROUPS);
-    let (mut at, mut steps) = (Duration::from_secs(2).min(length / 3), Vec::new());
-    while at < length {
-        let index = steps.len();
-        if index.is_multiple_of(ROUND) {
-            mishaps[1..].shuffle(rng);
-            roles.shuffle(rng);
-        }
-        let mishap = mishaps[index % mishaps.len()];
-        let target = mishap.target(roles[(index + index / mishaps.len()) % roles.len()]);
-        let patient = index < ROUND;
+    let mut pending = VecDeque::from(round(rng));
+    pending.push_front((LeftoverCaller, Role::Financial));
+    let (mut at, mut steps, patient_steps) =
+        (Duration::from_secs(2).min(length / 3), Vec::new(), pending.len());
+    while let Some((mishap, role)) = pending.pop_front().filter(|_| at < length) {
+        let (target, patient) = (mishap.target(role), steps.len() < patient_steps);
         let lasts =
             Duration::from_millis(rng.random_range(if patient { FIRST_ROUND_LASTS_MS } else { LASTS_MS }));
         steps.push((Step { at, fault: Fault::Wipe, target, pick: rng.random(), patient, lasts }, mishap));
         at += if patient { FIRST_ROUND_EVERY } else { lasts + PAUSE };
+        if pending.is_empty() {
+            pending.extend(round(rng));
+        }
     }
     steps
 }
@@ -148,9 +183,9 @@ mod tests {
                 let patient = steps.into_iter().filter(|(step, _)| step.patient);
                 patient.map(|(step, mishap)| (mishap, step.target.role()))
             };
-            assert_eq!(certain(60).collect::<HashSet<_>>().len(), ROUND);
+            assert_eq!(certain(60).collect::<HashSet<_>>().len(), 6 * 3 + HARMLESS.len() + 1);
             let (mishaps, roles): (HashSet<_>, HashSet<_>) = certain(20).unzip();
-            assert_eq!((mishaps.len(), roles.len()), (6, 3));
+            assert_eq!((mishaps.len(), roles.len()), (10, 3));
         }
     }
 }

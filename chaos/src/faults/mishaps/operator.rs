@@ -1,4 +1,4 @@
-//! Causes each mishap, and repairs it as the runbooks say.
+//! Causes the mishaps that raise an alarm, and repairs them as the runbooks say.
 
 use std::io;
 use std::path::Path;
@@ -6,100 +6,69 @@ use std::time::Duration;
 
 use agora_admin::Access;
 use agora_admin::internal::write_file;
-use agora_checker::check::Check;
 use agora_cluster::Cluster;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
+use agora_proto::alarm;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description};
 use futures::future::try_join_all;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::verdict::{POLL_INTERVAL, expect_healthy, expect_unhealthy};
+use super::verdict::{POLL_INTERVAL, expect_unhealthy};
 use super::{Mishap, files};
-use crate::faults::{Fault, Happening, InjectError, Injector, Schedule, Step};
-use crate::subject::{Subject, SubjectError};
+use crate::faults::{Fault, Happening, InjectError, Injector, Step};
+use crate::subject::SubjectError;
 
 /// Time for the clients to write between two mishaps, and after a copy was taken.
-const WORK_FOR: Duration = Duration::from_secs(1);
-
-impl Injector {
-    /// Like [`Injector::carry_out`], but ends at the first violation. `stop` leaves the current mishap unrepaired.
-    pub(crate) async fn carry_out_mishaps(
-        &self,
-        schedule: &Schedule,
-        enough: &CancellationToken,
-        stop: &CancellationToken,
-    ) -> (Result<(), InjectError>, Option<Check>) {
-        let Subject::Own(cluster) = &self.cluster else { return (Ok(()), None) };
-        let (began, mut done, mut wrong, mut undecided) = (Instant::now(), 0, Vec::new(), Vec::new());
-        let all = async {
-            let verdict = expect_healthy(cluster, self.ready_within).await;
-            wrong.extend(verdict.err().map(|what| format!("before any mishap, {what}")));
-            for (step, &mishap) in schedule.plan.steps.iter().zip(&schedule.mishaps) {
-                let is_over = !step.patient && began.elapsed() > schedule.plan.length;
-                let Some(role) = step.target.role().filter(|_| wrong.is_empty() && !is_over) else { break };
-                sleep_until(began + step.at).await;
-                if enough.is_cancelled() {
-                    undecided
-                        .extend(step.patient.then(|| "the mishaps after the operation limit".to_owned()));
-                    break;
-                }
-                let label = format!("the {role} group, {}", mishap.name());
-                Operator { injector: self, cluster, step, mishap, role, label }.run(&mut wrong).await?;
-                done += 1;
-                sleep(WORK_FOR).await;
-            }
-            Ok(())
-        };
-        let outcome = stop.run_until_cancelled(Box::pin(all)).await.unwrap_or(Ok(()));
-        let guarantee =
-            "each mishap raises its alarm; `health` is not 0 while it lasts, and is 0 after its repair";
-        (outcome, Some(Check { undecided, ..Check::told("mishaps", guarantee, done, &wrong) }))
-    }
-}
+pub(super) const WORK_FOR: Duration = Duration::from_secs(1);
 
 /// One mishap in one group.
-struct Operator<'a> {
-    injector: &'a Injector,
-    cluster: &'a Cluster,
-    step: &'a Step,
-    mishap: Mishap,
-    role: Role,
-    label: String,
+pub(super) struct Operator<'a> {
+    pub injector: &'a Injector,
+    pub cluster: &'a Cluster,
+    pub step: &'a Step,
+    pub mishap: Mishap,
+    pub role: Role,
+    pub label: String,
 }
 
 impl Operator<'_> {
-    /// Adds the violations to `wrong`.
-    async fn run(&self, wrong: &mut Vec<String>) -> Result<(), InjectError> {
+    /// Causes and repairs the mishap. Adds the violations to `wrong`.
+    pub async fn run_with_alarm(
+        &self,
+        alarm: alarm::Kind,
+        wrong: &mut Vec<String>,
+    ) -> Result<(), InjectError> {
         let Operator { cluster, step, mishap, label, .. } = self;
-        let (group, within) = (self.group(), self.injector.ready_within);
+        let (group, within) = (self.group(self.role), self.injector.ready_within);
         let victims = mishap.victims(&group, step.pick);
         self.cause(victims).await?;
-        if let Err(what) = expect_unhealthy(cluster, *mishap, victims, step.lasts, within).await {
+        if let Err(what) = expect_unhealthy(cluster, *mishap, alarm, victims, step.lasts, within).await {
             wrong.push(format!("{label}: while it lasts, {what}"));
             // The history then shows what this means for the clients.
             sleep(step.lasts).await;
         }
         if mishap.hits_whole_store() {
-            self.kill(victims).await?;
-            self.change(victims, files::put_back_own).await?;
-            self.start(victims).await?;
-            self.end(step.fault, victims).await?;
-        } else {
-            for name in victims {
-                if let Err(error) = cluster.replace_node(name, within).await {
-                    wrong.push(format!("{label}: `replace-node {name}` fails: {error}"));
-                    return Err(SubjectError::from(error).into());
-                }
-            }
-            self.end(step.fault, victims).await?;
-            self.change(victims, files::delete_replaced).await?;
+            return self.put_back(victims).await;
         }
-        let verdict = expect_healthy(cluster, within).await;
-        wrong.extend(verdict.err().map(|what| format!("{label}: after its repair, {what}")));
-        Ok(())
+        for name in victims {
+            if let Err(error) = cluster.replace_node(name, within).await {
+                wrong.push(format!("{label}: `replace-node {name}` fails: {error}"));
+                return Err(SubjectError::from(error).into());
+            }
+        }
+        self.end(step.fault, victims).await?;
+        self.change(victims, files::delete_replaced).await
+    }
+
+    /// Restarts nodes on the directories that were set aside.
+    pub async fn put_back(&self, victims: &[String]) -> Result<(), InjectError> {
+        self.kill(victims).await?;
+        self.change(victims, files::put_back_own).await?;
+        self.start(victims).await?;
+        self.end(self.step.fault, victims).await
     }
 
     async fn cause(&self, victims: &[String]) -> Result<(), InjectError> {
@@ -117,7 +86,7 @@ impl Operator<'_> {
             }
             Mishap::DeletedDirectory => self.change(victims, files::delete).await,
             Mishap::StaleFile => self.start_stray().await,
-            Mishap::EmptyStore | Mishap::OldStore | Mishap::OldDirectory => {
+            _ => {
                 self.kill(victims).await?;
                 self.change(
                     victims,
@@ -154,7 +123,7 @@ impl Operator<'_> {
 
     /// Lets the first member bootstrap a group of its own. Its peers are down meanwhile, or they would take it in.
     async fn start_stray(&self) -> Result<(), InjectError> {
-        let (group, config) = (self.group(), self.cluster.config());
+        let (group, config) = (self.group(self.role), self.cluster.config());
         let (stray, peers) = group.split_at(1);
         let mut stale = ClusterConfig::clone(&config);
         stale.endpoints_mut(self.role).truncate(1);
@@ -174,8 +143,8 @@ impl Operator<'_> {
         self.end(Fault::KillAll, peers).await
     }
 
-    fn group(&self) -> Vec<String> {
-        self.cluster.config().endpoints(self.role).iter().map(|node| node.name.clone()).collect()
+    pub fn group(&self, role: Role) -> Vec<String> {
+        self.cluster.config().endpoints(role).iter().map(|node| node.name.clone()).collect()
     }
 
     /// What a group's first member says about itself and the shop.
@@ -187,7 +156,11 @@ impl Operator<'_> {
     }
 
     /// Waits for something without which the mishap would not happen. A timeout makes the run incomplete.
-    async fn wait_for<T>(&self, or_else: &str, find: impl AsyncFn() -> Option<T>) -> Result<T, InjectError> {
+    pub async fn wait_for<T>(
+        &self,
+        or_else: &str,
+        find: impl AsyncFn() -> Option<T>,
+    ) -> Result<T, InjectError> {
         let finding = async {
             loop {
                 match find().await {
@@ -202,7 +175,7 @@ impl Operator<'_> {
     }
 
     /// Changes the directories of these nodes.
-    async fn change(
+    pub async fn change(
         &self,
         names: &[String],
         change: impl Fn(&Path) -> io::Result<()> + Copy + Send + 'static,
@@ -216,22 +189,22 @@ impl Operator<'_> {
         Ok(())
     }
 
-    async fn kill(&self, names: &[String]) -> Result<(), InjectError> {
+    pub async fn kill(&self, names: &[String]) -> Result<(), InjectError> {
         Ok(try_join_all(names.iter().map(|name| self.injector.kill(name))).await.map(drop)?)
     }
 
-    async fn start(&self, names: &[String]) -> Result<(), InjectError> {
+    pub async fn start(&self, names: &[String]) -> Result<(), InjectError> {
         Ok(try_join_all(names.iter().map(|name| self.injector.restart(name))).await.map(drop)?)
     }
 
-    fn begin(&self, fault: Fault, names: &[String]) {
+    pub fn begin(&self, fault: Fault, names: &[String]) {
         for process in names.iter().cloned() {
             self.injector.timeline.add(Happening::Began { fault, process, part: self.label.clone() });
         }
     }
 
     /// Records the end of a fault, and waits until its victims are ready.
-    async fn end(&self, fault: Fault, names: &[String]) -> Result<(), InjectError> {
+    pub async fn end(&self, fault: Fault, names: &[String]) -> Result<(), InjectError> {
         for process in names.iter().cloned() {
             self.injector.timeline.add(Happening::Undone { fault, process });
         }

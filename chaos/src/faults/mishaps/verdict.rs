@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
-use agora_admin::{Checksums, Health, Level};
+use agora_admin::{Access, Checksums, Health, Level, Prober};
 use agora_cluster::Cluster;
 use agora_cluster::internal::health_of;
+use agora_process::Role;
+use agora_process::internal::ClusterConfig;
+use agora_proto::alarm::Kind;
+use reqwest::StatusCode;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::Mishap;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn health(cluster: &Cluster) -> Health {
     health_of(&cluster.config().data.join("cluster.toml")).await
@@ -35,6 +41,7 @@ pub(super) async fn expect_healthy(cluster: &Cluster, within: Duration) -> Resul
 pub(super) async fn expect_unhealthy(
     cluster: &Cluster,
     mishap: Mishap,
+    alarm: Kind,
     victims: &[String],
     lasts: Duration,
     within: Duration,
@@ -42,7 +49,7 @@ pub(super) async fn expect_unhealthy(
     let (began, mut unaware) = (Instant::now(), victims.to_vec());
     loop {
         let status = cluster.probe(Checksums::Skip).await;
-        unaware.retain(|name| !status.processes.iter().any(|it| it.name == *name && it.has(mishap.alarm())));
+        unaware.retain(|name| !status.processes.iter().any(|it| it.name == *name && it.has(alarm)));
         if let Some(least) = least_level(mishap, unaware.len()) {
             let health = health(cluster).await;
             if health.level < least {
@@ -53,10 +60,70 @@ pub(super) async fn expect_unhealthy(
             return Ok(());
         }
         if !unaware.is_empty() && began.elapsed() >= within {
-            return Err(format!("no alarm {:?} on {} after {within:?}", mishap.alarm(), unaware.join(", ")));
+            return Err(format!("no alarm {alarm:?} on {} after {within:?}", unaware.join(", ")));
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Watches the nodes other than `victims` for a false alarm. From `until` on, and for at most `within`, it also waits
+/// for the group of `role` to serve, and for `health` to name the nodes in `named`. Without those it must exit 0.
+pub(super) async fn expect_serving(
+    cluster: &Cluster,
+    role: Role,
+    victims: &[String],
+    named: &[String],
+    until: Instant,
+    within: Duration,
+) -> Result<(), String> {
+    loop {
+        let status = cluster.probe(Checksums::Skip).await;
+        if let Some(node) =
+            status.processes.iter().find(|it| it.has(Kind::Foreign) && !victims.contains(&it.name))
+        {
+            return Err(format!("{} raises the alarm Foreign on the shop's own data", node.name));
+        }
+        if Instant::now() >= until {
+            let health = health(cluster).await;
+            let is_named = |name: &String| health.problems.iter().any(|problem| problem.contains(name));
+            let is_right = named.iter().all(is_named) && named.is_empty() == (health.level == Level::Healthy);
+            let served = serves(&cluster.config(), role).await;
+            match served.and_then(|()| is_right.then_some(()).ok_or_else(|| describe(&health))) {
+                Err(_) if Instant::now() < until + within => {}
+                verdict => return verdict,
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Calls every buyer frontend. Only the customer database can refuse a login, and `/readyz` asks both databases.
+async fn serves(config: &ClusterConfig, role: Role) -> Result<(), String> {
+    let http = Access::for_cluster(config).map_err(|error| error.to_string())?.http(Role::Buyer);
+    for frontend in config.endpoints(Role::Buyer) {
+        let (url, nobody) = (config.url(&frontend.address), format!("nobody{}", rand::random::<u32>()));
+        let (request, expected) = match role {
+            Role::Customer => {
+                let login = json!({ "username": nobody, "password": "has no account" });
+                (http.post(url + "/v1/sessions").json(&login), StatusCode::UNAUTHORIZED)
+            }
+            _ => (http.get(url + "/readyz"), StatusCode::OK),
+        };
+        let status = request.timeout(CALL_TIMEOUT).send().await.map_err(|error| error.to_string())?.status();
+        if status != expected {
+            return Err(format!(
+                "{} answers {status}, although the {role} group has its quorum",
+                frontend.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// `Some` once this member of the ledger answers, ready or not.
+pub(super) async fn expect_status(config: &ClusterConfig, name: &str) -> Option<()> {
+    let (_, node) = config.find(Role::Financial, name).ok()?;
+    Prober::for_cluster(config).ok()?.node_status(Role::Financial, &node.address).await.ok().map(drop)
 }
 
 /// The mildest verdict that is right while `unaware` of the victims have not raised their alarm. `None` allows any.
@@ -77,6 +144,6 @@ mod tests {
     #[test]
     fn health_may_be_good_only_until_a_running_node_has_noticed() {
         let levels = |mishap| [1, 0].map(|unaware| least_level(mishap, unaware).map_or(0, |it| it as u8));
-        assert_eq!(Mishap::ALL.map(levels), [[1, 2], [1, 2], [1, 1], [1, 1], [0, 1], [0, 1]]);
+        assert_eq!(Mishap::ALARMING.map(levels), [[1, 2], [1, 2], [1, 1], [1, 1], [0, 1], [0, 1]]);
     }
 }

@@ -259,7 +259,12 @@ async fn a_node_that_bootstrapped_from_a_stale_file_stops_serving_once_its_group
     group.delete(0);
     group.restart_with_members(0, &stale).await;
     assert_eq!(group.add(0, "a", 7).await, 7);
+    // One caller has no quorum, and may be a mere leftover.
     group.restart(1).await;
+    group.until(1, "refused", says("a peer refuses this node")).await;
+    for sum in 8..20 {
+        assert_eq!(group.add(0, "a", 1).await, sum);
+    }
     group.restart(2).await;
     group.until(0, "known as a stray", says("another group has it as a member")).await;
     assert!(matches!(group.handle(0).query("a".into()).await, Err(Failure::Unavailable(_))));

@@ -94,7 +94,7 @@ impl Peer {
                     *acknowledged = None;
                     followers.rolled_back.lock().insert(self.target);
                     tracing::error!(peer = %self.target, "a follower lost entries that it had acknowledged, and rejoins as a learner. Was an old copy of its \
-                     data restored? A node that has lost data must start with an empty directory");
+                     data restored? `agora replace-node` moves its directory aside");
                 }
                 _ => {}
             }

@@ -11,7 +11,7 @@ use crate::{machine_version, runtime};
 
 const EXTENSION_BYTES_MAX: usize = 32 << 10;
 const DIFFERENT_GROUPS: &str = "the two nodes hold data of different groups that were bootstrapped under the same name: \
-     give the node with the wrong data directory its correct one, or an empty one with `agora replace-node`";
+     move the wrong data directory aside and put back the right one, or run `agora replace-node` for that node";
 
 /// A protocol's extension of the handshake.
 pub trait Hooks: Send + Sync {
