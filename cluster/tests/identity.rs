@@ -256,7 +256,7 @@ async fn health_warns_while_a_store_cannot_reach_another() {
     fs::write(shop.home.path().join("wrong.toml"), wrong.to_toml().unwrap()).unwrap();
     let node =
         Background(command_in(shop.home.path(), "serve product-1 --config wrong.toml").spawn().unwrap());
-    let warning = "warning: product-1: can't reach the customer database";
+    let warning = "product-1: can't reach the customer database";
     assert!(
         !until_health(shop.home.path(), "--config small.toml", 0, &[warning]).contains("reach the ledger")
     );

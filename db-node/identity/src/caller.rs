@@ -211,8 +211,9 @@ fn elect(serving: &[Voice], current: Option<Option<ShopId>>) -> Option<Option<Sh
         let strength: usize = Store::ALL.into_iter().filter_map(quorum).sum();
         (current == Some(shop) || !is_stray).then_some(((strength, current == Some(shop)), shop))
     };
-    let mut ranked: Vec<_> =
-        voters().map(|voice| voice.identity.shop).chain(current).filter_map(rank).collect();
+    // A caller stays with a silent shop, unless that had no id: it may be the one that now has one.
+    let shops = voters().map(|voice| voice.identity.shop).chain(current.filter(Option::is_some));
+    let mut ranked: Vec<_> = shops.filter_map(rank).collect();
     ranked.sort_unstable();
     ranked.dedup();
     let (best, shop) = ranked.pop()?;

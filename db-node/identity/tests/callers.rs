@@ -117,6 +117,11 @@ fn every_node_serves_while_a_shop_adopts_its_identity() {
 }
 
 #[test]
+fn a_caller_that_reaches_few_nodes_follows_the_adoption() {
+    assert_verdicts(&[("0-- 0--", "+?? +??"), ("A-- 0--", "+?? +??")]);
+}
+
+#[test]
 fn a_caller_follows_a_recovery_and_never_goes_back() {
     assert_verdicts(&[("AAA", "+++"), ("AAG", "xx+"), ("AAA", "xxx")]);
     assert_verdicts(&[("AAA G", "xxx +")]);
