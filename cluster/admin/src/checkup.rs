@@ -21,6 +21,8 @@ use crate::tls;
 const SETTLE: Duration = Duration::from_millis(200);
 const UNLISTED: &str = "still a voter, but missing from the cluster file and not answering; \
                         put it back into the file, and then start it or run `agora remove-node`";
+const CUT_OFF: &str = "so an old copy or an emptied store may go unnoticed; \
+                       check the network, and the addresses in the cluster file on that machine";
 const UNADOPTED: &str = "no shop identity yet; check that the nodes of each store can reach the other stores";
 
 /// The results of the checks.
@@ -80,7 +82,11 @@ impl Checkup {
                 }
                 checked
             }));
-            let (all, survey) = join(all, Survey::of_status(&prober, status)).await;
+            let (all, (broken_links, survey)) = join(all, async {
+                let survey = Survey::of_status(&prober, status).await;
+                (survey.broken_links(&prober).await, survey)
+            })
+            .await;
             if all.iter().filter_map(|checked| checked.write.as_ref()).any(|write| !write.cached) {
                 refresh(&prober, status).await;
             }
@@ -96,7 +102,10 @@ impl Checkup {
                 processes.insert(process.name.clone(), checked);
             }
             let unadopted = unadopted(status).into_iter().map(|name| (name, UNADOPTED.into()));
-            for (name, warning) in unadopted.chain(survey.broken_links()) {
+            let cut_off = broken_links
+                .into_iter()
+                .map(|(name, store)| (name, format!("can't reach the {store}, {CUT_OFF}")));
+            for (name, warning) in unadopted.chain(cut_off) {
                 processes.entry(name).or_default().warnings.push(warning);
             }
             for name in

@@ -208,9 +208,7 @@ async fn propose_in(
             if node == name || Instant::now() >= until {
                 continue;
             }
-            if let Some(reason) =
-                survey.stray_because(&node).or_else(|| survey.silent_because(&node).cloned())
-            {
+            if let Some(reason) = survey.stray_because(&node).or_else(|| survey.silent_because(&node)) {
                 why = format!("{node}: {reason}");
                 continue;
             }

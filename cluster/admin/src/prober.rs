@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use agora_db_client::internal::{STATUS_BYTES_MAX, ShopView};
 use agora_db_client::{Database, Options, Schema};
+use agora_identity::Store;
+use agora_identity_wire::Wire;
 use agora_net::{Credentials, Dialer, HostPort, Validity};
 use agora_process::internal::ClusterConfig;
 use agora_process::{ClusterFileError, Role, Tls};
@@ -21,6 +23,7 @@ use agora_proto::database::status_reply::Group;
 use agora_proto::database::{
     ChangeSeatReply, ChangeSeatRequest, MovedMember, RaftMember, StatusReply, StatusRequest,
 };
+use agora_proto::message;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description, Standing};
 use parking_lot::Mutex;
@@ -46,7 +49,7 @@ const NOT_LISTENING: &str = "not listening yet";
 pub(crate) const RESIZABLE_SINCE: u32 = 7;
 
 /// Why a probe brought no answer.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum ProbeError {
     /// This is no evidence that the process is down.
     #[error("no answer within {}", humantime::format_duration(*.0))]
@@ -176,23 +179,25 @@ impl Prober {
         &self,
         role: Role,
         address: &HostPort,
-    ) -> Result<Option<Description>, String> {
-        self.describe_with(role, address, DescribeRequest::default()).await
-    }
-
-    pub(crate) async fn describe_with(
-        &self,
-        role: Role,
-        address: &HostPort,
-        request: DescribeRequest,
-    ) -> Result<Option<Description>, String> {
-        let mut client =
-            ShopClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
-        match call(PROBE_TIMEOUT, client.describe(request)).await? {
+    ) -> Result<Option<Description>, ProbeError> {
+        match call(PROBE_TIMEOUT, self.shop(role, address)?.describe(DescribeRequest::default())).await? {
             Err(status) if is_unknown_call(&status) => Ok(None),
             Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => Ok(None),
-            reply => reply.map(Some).map_err(|status| describe(&status)),
+            reply => reply.map(Some).map_err(|status| ProbeError::Failed(describe(&status))),
         }
+    }
+
+    /// The other stores that a node can't reach now. `None` if it does not say.
+    pub(crate) async fn unreachable_from(&self, role: Role, address: &HostPort) -> Option<Vec<Store>> {
+        let (mut client, request) =
+            (self.shop(role, address).ok()?, message!(DescribeRequest { check_links: true }));
+        let described = call(CHECK_TIMEOUT, client.describe(request)).await.ok()?.ok()?;
+        Some(described.unreachable.iter().filter_map(Store::from_wire).collect())
+    }
+
+    fn shop(&self, role: Role, address: &HostPort) -> Result<ShopClient<Channel>, ProbeError> {
+        let channel = self.channel(role, address).map_err(ProbeError::Failed)?;
+        Ok(ShopClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX))
     }
 
     /// A node's alarms. One that predates the call has none.

@@ -6,11 +6,10 @@ use agora_identity_wire::{Wire, satisfies};
 use agora_process::Role;
 use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::alarm::Kind;
-use agora_proto::message;
-use agora_proto::shop::{DescribeRequest, Description, Identity, Standing};
+use agora_proto::shop::{Description, Identity, Standing};
 use futures::future::join_all;
 
-use crate::prober::Prober;
+use crate::prober::{ProbeError, Prober};
 use crate::status::{Alarm, ClusterStatus, ProcessStatus, group_remarks, tier_name};
 
 /// The members of the three groups, with a verdict on each.
@@ -20,7 +19,12 @@ pub struct Survey {
 }
 
 /// A node's description, `None` if it knows of no identities, or why it did not answer.
-type Reply = Result<Option<Description>, String>;
+type Reply = Result<Option<Description>, ProbeError>;
+
+/// No node serves a store of the shop. It holds each node's reason.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NotServed(String);
 
 struct Node {
     role: Role,
@@ -41,7 +45,7 @@ impl Node {
     /// Why it does not serve the shop right now.
     fn refusal(&self) -> Option<String> {
         match (&self.reply, &self.verdict) {
-            (Err(why), _) => Some(why.clone()),
+            (Err(why), _) => Some(why.to_string()),
             (_, Verdict::Undecided(why) | Verdict::Foreign(why)) => Some(why.to_string()),
             (_, Verdict::Ours) => None,
         }
@@ -68,25 +72,14 @@ impl Survey {
         Survey::of(join_all(asked).await)
     }
 
-    /// Asks the nodes that have just given their status, and does not wait for the others again. If each store has such
-    /// a node, they also check their links to the other stores.
+    /// Asks the nodes that have just given their status, and does not wait for the others again.
     pub(crate) async fn of_status(prober: &Prober, status: &ClusterStatus) -> Survey {
-        let check_links =
-            Role::GROUPS.into_iter().all(|role| status.of_role(role).any(ProcessStatus::answers));
         let mut asked = Vec::new();
         for node in status.processes.iter().filter(|node| node.role.is_group()) {
             asked.push(async move {
                 let reply = match node.answers() {
-                    true => {
-                        prober
-                            .describe_with(
-                                node.role,
-                                &node.address,
-                                message!(DescribeRequest { check_links }),
-                            )
-                            .await
-                    }
-                    false => Err("it gave no status".into()),
+                    true => prober.describe(node.role, &node.address).await,
+                    false => Err(ProbeError::Failed("it gave no status".into())),
                 };
                 (node.role, Endpoint::new(&node.name, node.address.clone()), reply)
             });
@@ -107,11 +100,11 @@ impl Survey {
         Survey { nodes: replies.into_iter().zip(verdicts).map(node).collect() }
     }
 
-    /// The nodes that serve a store of the shop or, if there are none, each one's reason.
-    pub fn serving(&self, role: Role) -> Result<Vec<(Endpoint, Identity)>, String> {
+    /// The nodes that serve a store of the shop.
+    pub fn serving(&self, role: Role) -> Result<Vec<(Endpoint, Identity)>, NotServed> {
         let serving = self.of_role(role).filter(|node| node.refusal().is_none());
         let serving: Vec<_> = serving.map(|node| (node.endpoint.clone(), node.identity())).collect();
-        if serving.is_empty() { Err(self.refusals(role)) } else { Ok(serving) }
+        if serving.is_empty() { Err(NotServed(self.refusals(role))) } else { Ok(serving) }
     }
 
     /// Why no wait would help: most of a store's nodes belong to another group, and none to the shop's.
@@ -142,24 +135,22 @@ impl Survey {
         node.refusal().filter(|_| is_stray)
     }
 
-    /// A warning for each node that can't reach a store which answers the operator.
-    pub(crate) fn broken_links(&self) -> Vec<(String, String)> {
-        let mut warnings = Vec::new();
-        for node in self.nodes.iter().filter(|node| node.verdict == Verdict::Ours) {
-            let unreachable = node.description().into_iter().flat_map(|it| &it.unreachable);
-            warnings.extend(unreachable.filter_map(Store::from_wire).map(|store| {
-                let warning = format!(
-                    "can't reach the {store}, so an old copy or an emptied store may go unnoticed; check the network, \
-                     and the addresses in the cluster file on that machine"
-                );
-                (node.endpoint.name.clone(), warning)
-            }));
-        }
-        warnings
+    /// The serving nodes that can't reach a store which answers the operator.
+    pub(crate) async fn broken_links(&self, prober: &Prober) -> Vec<(String, Store)> {
+        let answers = |store: &Store| {
+            self.nodes.iter().any(|it| store_of(it.role) == *store && it.description().is_some())
+        };
+        let serving =
+            self.nodes.iter().filter(|node| node.verdict == Verdict::Ours && node.description().is_some());
+        let checks = serving.map(async |Node { role, endpoint, .. }| {
+            let stores = prober.unreachable_from(*role, &endpoint.address).await.unwrap_or_default();
+            stores.into_iter().filter(answers).map(|store| (endpoint.name.clone(), store))
+        });
+        join_all(checks).await.into_iter().flatten().collect()
     }
 
-    pub(crate) fn silent_because(&self, name: &str) -> Option<&String> {
-        self.find(name)?.reply.as_ref().err()
+    pub(crate) fn silent_because(&self, name: &str) -> Option<String> {
+        self.find(name)?.reply.as_ref().err().map(ProbeError::to_string)
     }
 
     pub(crate) fn described(&self, role: Role) -> impl Iterator<Item = (&Endpoint, &Description)> {
@@ -203,6 +194,7 @@ impl Survey {
 
 #[cfg(test)]
 mod tests {
+    use agora_proto::message;
     use agora_proto::shop::Record;
 
     use super::*;
@@ -211,7 +203,7 @@ mod tests {
     fn survey(letters: &str) -> Survey {
         let reply = |letter| {
             let (standing, shop, group, members) = match letter {
-                '-' => return Err("silent".into()),
+                '-' => return Err(ProbeError::Failed("silent".into())),
                 'A' => (Standing::Serving, 1, 10, 3),
                 // Lone nodes: of another shop, of none yet, and one that knows that it is stray.
                 'S' => (Standing::Serving, 2, 20, 1),

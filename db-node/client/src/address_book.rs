@@ -76,7 +76,7 @@ fn next_node(nodes: &Nodes, turn: usize, connector: &Connector) -> Option<(usize
     let present: Vec<_> =
         all.iter().enumerate().filter(|(_, node)| !node.is_removed() && node.is_ours()).collect();
     let (index, node) = present.get(turn.checked_rem(present.len())?)?;
-    Some((*index, connector.channel(&node).ok()?))
+    Some((*index, connector.channel(node).ok()?))
 }
 
 /// `None` also for an older release, whose group can't have been resized.

@@ -1,5 +1,6 @@
 //! The settings of gRPC channels to nodes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_net::{Dialer, HANDSHAKE_TIMEOUT, HostPort};
@@ -31,9 +32,9 @@ pub(crate) struct Connector {
 
 impl Connector {
     /// The node's channel for status calls.
-    pub(crate) fn channel(&self, node: &Node) -> Result<Channel, String> {
+    pub(crate) fn channel(&self, node: &Node) -> Result<Channel, Arc<tonic::transport::Error>> {
         let connect = || self.endpoint(&node.address).map(|endpoint| self.dialer.connect_lazy(&endpoint));
-        node.channel.get_or_init(|| connect().map_err(|error| error.to_string())).clone()
+        node.channel.get_or_init(|| connect().map_err(Arc::new)).clone()
     }
 
     pub(crate) fn endpoint(&self, address: &HostPort) -> Result<Endpoint, tonic::transport::Error> {

@@ -296,7 +296,8 @@ impl Group {
         let Some(node) = self.nodes.get(index) else {
             return Err(CallError::Unavailable(format!("the {} group has no node {index}", self.database)));
         };
-        let channel = self.connector.channel(&node).map_err(CallError::Unavailable)?;
+        let channel =
+            self.connector.channel(&node).map_err(|error| CallError::Unavailable(error.to_string()))?;
         let timeout = self.options.status_timeout * if request.checksum { 30 } else { 1 };
         let mut client = DatabaseClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
         match tokio::time::timeout(timeout, client.status(request)).await {

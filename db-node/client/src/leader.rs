@@ -112,7 +112,7 @@ pub(crate) async fn watch(
             let present: Vec<_> = all.iter().enumerate().filter(|(_, node)| !node.is_removed()).collect();
             let mut pause = FAST_POLL;
             if let Some(&(polled, node)) = present.get(turn % present.len().max(1)) {
-                let status = match connector.channel(&node) {
+                let status = match connector.channel(node) {
                     Ok(channel) if node.is_ours() && !is_silent(node) => raft_status(channel).await,
                     _ => None,
                 };

@@ -71,7 +71,7 @@ async fn follow_node(
     connector: &Connector,
     notices: &mpsc::Sender<Notice>,
 ) -> Result<Infallible, String> {
-    let mut client = NewsClient::new(connector.channel(&node)?);
+    let mut client = NewsClient::new(connector.channel(node).map_err(|error| error.to_string())?);
     let mut stream = within_silence(client.follow(FollowRequest::default())).await?.into_inner();
     while takes_calls(node) {
         let notice = within_silence(stream.message()).await?.ok_or("it has ended the stream")?;

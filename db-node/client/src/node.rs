@@ -20,7 +20,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) address: HostPort,
     /// For status calls, which bypass the pipeline. Created on first use.
-    pub(crate) channel: OnceLock<Result<Channel, String>>,
+    pub(crate) channel: OnceLock<Result<Channel, Arc<tonic::transport::Error>>>,
     /// Cancelled when the node leaves the group or this address.
     removed: CancellationToken,
     state: Mutex<State>,

@@ -9,7 +9,7 @@
 
 use std::cmp::Reverse;
 
-use crate::group::{ClusterId, Generation, Identity, SHRUNK_MEMBERS_MIN, ShopId, Store};
+use crate::group::{ClusterId, Generation, Group, Identity, SHRUNK_MEMBERS_MIN, ShopId, Store};
 use crate::record::{Description, Entry, Standing};
 
 /// What a node says about itself.
@@ -146,12 +146,20 @@ impl Choice {
                 it.identity(),
                 it.group.members.len(),
                 it.standing == Standing::Serving,
-                it.group.is_stray(listed),
+                it.group.is_stray(listed + usize::from(self.knows_larger(&it.group, nodes))),
             ),
             _ => return None,
         };
         identity.shop = identity.shop.or_else(|| self.shop_that_names(store, identity.cluster_id, nodes));
         Some(Voice { store, identity, members, serves, is_stray })
+    }
+
+    /// Whether the store has had a larger group. That breaks the tie if `group` is exactly half of the listed nodes.
+    fn knows_larger(&self, group: &Group, nodes: &[(Store, Answer)]) -> bool {
+        let answering =
+            descriptions(nodes).filter(|it| it.group.store == group.store).map(|it| it.group.members.len());
+        let known = self.0.as_ref().map(|shop| shop.groups[group.store as usize].members);
+        answering.chain(known).any(|members| members > group.members.len())
     }
 
     /// In an upgrade the groups commit the record one after another. A group without an id can only be that of an
@@ -243,8 +251,12 @@ impl Shop {
     fn objection(&self, answer: &Answer, voice: Voice, serving: &[Voice]) -> Option<Verdict> {
         let Voice { store, identity: Identity { shop, generation, cluster_id }, serves, .. } = voice;
         let known = self.groups[store as usize];
-        // The ledger joins a shop later than the databases, and a node without a quorum may lag.
-        let may_join = shop.is_none() && (!serves || store == Store::Ledger && known.cluster_id.is_none());
+        let may_join = match serves {
+            // The ledger joins a shop later than the databases.
+            true => shop.is_none() && store == Store::Ledger && known.cluster_id.is_none(),
+            // Either side may have yet to commit the record.
+            false => shop.is_none() || self.id.is_none(),
+        };
         let is_other_group = match cluster_id.zip(known.cluster_id) {
             Some((own, known)) => own != known,
             None => serves && generation < known.generation,

@@ -112,17 +112,21 @@ fn best_record(own: &Report, gossip: &Gossip) -> Option<Record> {
     Some(record)
 }
 
-/// The record by which a group without one is judged. Any committed record outranks its bare claim, but a node without
-/// a quorum counts only while no quorum speaks for its store.
+/// The record by which a group without one is judged. A committed record outranks an empty group's bare claim, even if
+/// a node without a quorum passes it on. Against a group with data of its own, it takes a quorum.
 fn offered<'a>(own: &Report, gossip: &'a Gossip) -> Option<&'a Record> {
     let is_overruled = |lone: &Report| {
-        !lone.has_quorum
-            && gossip.quorums().any(|it| it.group.store == lone.group.store && !gossip.is_stray(it))
+        own.is_upgraded()
+            || gossip.quorums().any(|it| it.group.store == lone.group.store && !gossip.is_stray(it))
     };
     let records = gossip.reports().filter_map(|report| Some((report, report.record.as_ref()?)));
-    let credible = records.filter(|(report, record)| match record.names(&own.group) {
-        true => !gossip.is_stray(report),
-        false => !gossip.is_minority(report) && !is_overruled(report),
+    let credible = records.filter(|(report, record)| {
+        let speaks = report.has_quorum || !is_overruled(report);
+        // A group that is older than cluster ids fits the record of any shop, so that proves nothing.
+        match record.names(&own.group) {
+            true => !gossip.is_stray(report) && (speaks || own.group.cluster_id.is_some()),
+            false => !gossip.is_minority(report) && speaks,
+        }
     });
     let rank = |(report, record): &(&Report, &Record)| {
         (record.names(&own.group), report.has_quorum, report.group.store != Store::Ledger)

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use agora_identity::caller::{Answer, Choice, Verdict};
+use agora_identity::caller::{Answer, Choice, Reason, Verdict};
 use agora_identity::*;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -23,6 +23,8 @@ fn answer(store: Store, letter: char) -> Answer {
         '0' => (Standing::Serving, 0, 0, 10, 3),
         '1' => (Standing::Serving, 1, 0, 10, 1),
         'G' => (Standing::Serving, 1, 7, 11, 3),
+        // The real shop, with groups of two.
+        'B' => (Standing::Serving, 1, 0, 10, 2),
         // A lone node with data from before identities.
         'u' => (Standing::Serving, 1, 0, 10, 1),
         // It has restarted, and lags.
@@ -73,6 +75,19 @@ fn a_stray_machine_is_never_used_in_whatever_order_the_nodes_answer() {
             }
         }
     }
+}
+
+#[test]
+fn a_stray_machine_does_not_beat_a_group_of_two() {
+    assert_verdicts(&[("BB BB", "++ ++"), ("S- S-", "x? x?"), ("SB SB", "x+ x+")]);
+    assert_verdicts(&[("SB SB", "x+ x+")]);
+}
+
+#[test]
+fn a_payment_service_without_a_record_says_nothing_against_the_databases() {
+    let verdicts = Choice::default().judge(&nodes("a-- a-- o"));
+    let is_waiting = |it: &Verdict| matches!(it, Verdict::Undecided(Reason::Told(_) | Reason::Silent));
+    assert!(verdicts[..6].iter().all(is_waiting) && verdicts[6] == Verdict::Ours, "{verdicts:?}");
 }
 
 #[test]

@@ -100,3 +100,16 @@ fn a_new_group_joins_empty_stores_whose_version_is_held_back() {
         assert_eq!(world.verdicts(), [Serving; 3]);
     }
 }
+
+#[test]
+fn a_leftover_with_a_record_stops_no_shop_without_one() {
+    for has_cluster_id in [true, false] {
+        let mut world = World::open([3; 3], BEFORE);
+        world.data[1].cluster_id = world.data[1].cluster_id.filter(|_| has_cluster_id);
+        let trial = world.earlier_trial("trial", [3; 3]);
+        world.members(Store::Customer).for_each(|name| world.stop(name));
+        world.put(Name(Store::Customer, 0), trial[0], [3; 3]);
+        world.settle();
+        assert_eq!(world.standing(Name(Store::Product, 0)), Some(agora_identity::Standing::Serving));
+    }
+}

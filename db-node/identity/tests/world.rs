@@ -274,8 +274,7 @@ impl World {
                 && self.machines[&peer].data.is_some_and(is_foreign)
             {
                 let counts = serves || self.bug == Some(Bug::LoneCallersCount);
-                let callers = &mut self.machine(peer).process.as_mut().unwrap().callers;
-                _ = if counts { callers.insert(name) } else { callers.remove(&name) };
+                self.machine(peer).process.as_mut().unwrap().callers.extend(counts.then_some(name));
             }
         }
         if self.quorum(name).is_none() {

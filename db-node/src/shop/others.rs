@@ -3,7 +3,8 @@
 //! Reports go only to the addresses in the cluster file, never to those in the record. Otherwise a copy of a shop that
 //! runs elsewhere, as for a drill, would fence the original.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::future::ready;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use agora_identity::{Description, NAMES_MAX, Report, Store};
@@ -64,13 +65,9 @@ impl OtherStore {
 
     /// Whether it has nodes in the cluster file, and none of them answers.
     pub async fn is_unreachable(&self, own: &Report) -> bool {
-        let has_answered = AtomicBool::new(self.nodes.is_empty());
-        let hear = |_, answer| {
-            _ = has_answered
-                .fetch_or(matches!(answer, Answer::Report(_) | Answer::Unsupported), Ordering::Relaxed)
-        };
-        self.exchange(own, &hear).await;
-        !has_answered.into_inner()
+        let asked: FuturesUnordered<_> = (0..self.nodes.len()).map(|index| self.ask(index, own)).collect();
+        let is_answer = |answer| ready(matches!(answer, Answer::Report(_) | Answer::Unsupported));
+        !self.nodes.is_empty() && !asked.any(is_answer).await
     }
 
     /// Sends `own`, until a node with a quorum confirms the shop. Returns whether one has. A new node asks all at once;

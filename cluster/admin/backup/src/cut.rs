@@ -112,7 +112,7 @@ impl<'a> Coordinator<'a> {
                 .map(|member| (member.clone(), Wanted::Rebuild(group)))
                 .collect(),
             None => {
-                let serving = survey.serving(Role::Financial).map_err(anyhow::Error::msg)?;
+                let serving = survey.serving(Role::Financial)?;
                 serving.into_iter().map(|(member, identity)| (member, Wanted::Shop(identity))).collect()
             }
         };

@@ -78,8 +78,7 @@ impl Nodes {
         role: Role,
     ) -> anyhow::Result<Nodes> {
         let (cluster, listed) = (&config.cluster, config.endpoints(role));
-        let serving: Vec<_> =
-            survey.serving(role).map_err(anyhow::Error::msg)?.into_iter().map(|(node, _)| node).collect();
+        let serving: Vec<_> = survey.serving(role)?.into_iter().map(|(node, _)| node).collect();
         let mut nodes = Nodes::probe(dialer, cluster, &serving).await?;
         // A member added since the cluster file was written takes commands too, and so has to be held.
         let members = reported_members(nodes.fastest.channel.clone(), PROBE_TIMEOUT).await;

@@ -15,7 +15,8 @@ use agora_group_replica::runtime;
 use agora_group_replica::snapshot::Sink;
 use agora_group_replica::status::{GroupStatus, Protocol, Publisher};
 use agora_proto::raft as pb;
-use agora_storage::{Directory, Log, LogBatch, StorageError as DirectoryError};
+use agora_storage::internal::REMEDIES;
+use agora_storage::{Directory, Log, LogBatch};
 use futures::future::BoxFuture;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
@@ -72,8 +73,8 @@ pub enum StartError {
         why: ReplicaError,
     },
     /// The log can't be loaded, or openraft rejects it.
-    // openraft turns the errors of its log into text, so only that text can tell which remedies apply.
-    #[error("the log in {directory} can't be used: {why}{}", DirectoryError::ways_out(why))]
+    // openraft turns the errors of its log into text, so the advice has to suit every cause.
+    #[error("the log in {directory} can't be used: {why}. A full disk needs only more space{REMEDIES}")]
     Log {
         /// The data directory.
         directory: String,

@@ -102,9 +102,7 @@ impl Handshake {
         }
         if self.hooks.is_foreign(&extension) {
             let mut callers = self.notes.foreign_callers.lock();
-            if end == End::Dialer && !note.is_serving {
-                callers.remove(&peer.member());
-            } else if end == End::Dialer && callers.len() < MEMBERS_MAX {
+            if end == End::Dialer && !note.speaks_only_for_itself && callers.len() < MEMBERS_MAX {
                 callers.insert(peer.member());
             }
             return Err(DIFFERENT_GROUPS.into());

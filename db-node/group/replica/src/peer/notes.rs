@@ -32,9 +32,9 @@ pub struct Note {
     is_alarmed: bool,
     #[prost(bool, tag = "105")]
     is_damaged: bool,
-    /// The sender has a quorum and serves, so it speaks for its group.
+    /// The sender does not speak for its group: it has no quorum, or the group may not be the shop's.
     #[prost(bool, tag = "106")]
-    pub(super) is_serving: bool,
+    pub(super) speaks_only_for_itself: bool,
 }
 
 /// How fit a node is to lead, in ascending order.
@@ -69,7 +69,7 @@ pub struct Notes {
     pub alarms: Alarms,
     /// A simulated disk has none.
     pub(super) lineage: Option<Lineage>,
-    /// The member ids of the nodes of other groups that were serving when they last called this one.
+    /// The member ids of the nodes of other groups that have called this one while they served.
     pub(super) foreign_callers: Mutex<BTreeSet<usize>>,
     is_ready: AtomicBool,
     applied: AtomicU64,
@@ -118,7 +118,8 @@ impl Notes {
             snapshot_bytes: self.snapshot_bytes.load(Ordering::Relaxed),
             is_alarmed: self.alarms.against_commands().is_some(),
             is_damaged: self.alarms.is_raised(Kind::Damaged),
-            is_serving: self.is_ready.load(Ordering::Relaxed) && self.alarms.is_known_to_be_the_shops(),
+            speaks_only_for_itself: !(self.is_ready.load(Ordering::Relaxed)
+                && self.alarms.is_known_to_be_the_shops()),
             ..Note::default()
         }
     }
