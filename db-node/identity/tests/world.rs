@@ -457,10 +457,10 @@ impl World {
                 }
             }
             _ if self.is_shops(name) => return Err(format!("{name} has the shop's data, but: {finding:?}")),
-            Finding::Advised(Advice { remedy: Remedy::Rejoin(at), .. }) => {
-                if !Name::all().any(|it| it.to_string() == *at && self.is_shops(it)) {
-                    return Err(format!("{at} lacks the shop's data, but: {finding:?}"));
-                }
+            Finding::Advised(Advice { remedy: Remedy::Rejoin(at), .. })
+                if !Name::all().any(|it| it.to_string() == *at && self.is_shops(it)) =>
+            {
+                return Err(format!("{at} lacks the shop's data, but: {finding:?}"));
             }
             _ => {}
         }
