@@ -127,6 +127,8 @@ impl Operator<'_> {
         let (stray, peers) = group.split_at(1);
         let mut stale = ClusterConfig::clone(&config);
         stale.endpoints_mut(self.role).truncate(1);
+        // It is from before any change of members.
+        stale.membership = Default::default();
         let write = |file| write_file(file, &config.data.join("cluster.toml")).map_err(SubjectError::from);
         self.begin(Fault::KillAll, peers);
         self.kill(&group).await?;
