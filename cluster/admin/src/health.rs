@@ -83,9 +83,10 @@ impl Health {
 pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<String> {
     let is_down = |node: &&ProcessStatus| !node.answers() && (!node.up || checkup.fails_tls(node));
     let down: Vec<_> = status.voting(role).filter(is_down).collect();
-    // A stray node is no help to the shop's group. If only such nodes answer, the quorum in question is theirs.
-    let strays = status.voting(role).filter(|node| node.stray && status.voters(role).is_some()).count();
-    let all = status.group_size(role);
+    // A stray node is no help to the shop's group. If only such nodes answer and are a majority, the quorum in
+    // question is theirs.
+    let (all, strays) = (status.group_size(role), status.voting(role).filter(|node| node.stray).count());
+    let strays = if status.voters(role).is_none() && 2 * strays > all { 0 } else { strays };
     let (up, needed) = (all.saturating_sub(down.len() + strays), all / 2 + 1);
     // A lone financial service is simply up or down.
     (up < needed && all > usize::from(role == Role::Financial)).then(|| {
@@ -272,6 +273,10 @@ mod tests {
         assert_eq!(verdict(&status), (Level::Degraded, "product database: 2 of 3 ready; check a".into()));
         status.processes[2] = ProcessStatus::new("c", Role::Product, ([127, 0, 0, 1], 1).into());
         assert!(verdict(&status).1.ends_with("1 of 3 nodes are up and it needs 2; restart at least 1 of c"));
+        status.processes[1] = ProcessStatus::new("b", Role::Product, ([127, 0, 0, 1], 1).into());
+        assert!(
+            verdict(&status).1.contains("0 of 3 nodes are up and it needs 2; restart at least 2 of b, c")
+        );
     }
 
     /// Makes it a process that gave no status.
