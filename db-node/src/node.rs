@@ -104,6 +104,7 @@ impl Node {
         let started = member::start(kind, config, me, directory, dialer, &mut routes).await;
         data::warn_if_unmarked(disk.save_mark());
         let (group, running) = started?;
+        let guard = Guard::new(kind.store(), group.clone());
         let upkeep = upkeep::Upkeep::start(kind, name, config, group.clone(), disk.clone(), stop.clone());
         probes.mount(group.clone(), &mut routes).await?;
         let watch_stuck = stuck::watch(group.clone(), barrier_query(kind).into());
@@ -119,7 +120,6 @@ impl Node {
             call_bytes_max: config.admission.node_call_bytes,
             disk: Arc::new(move || Disk { bytes: size.bytes(), syncs: agora_storage::syncs() }),
         };
-        let guard = Guard::new(kind.store(), group.clone());
         let service = Service::guarded(group.clone(), Some(guard.clone()), options);
         let keeper =
             Keeper::new(kind, name, config, credentials, group.clone(), guard.clone(), service.clone());

@@ -33,6 +33,7 @@ struct Shared {
 
 impl Guard {
     pub fn new(store: agora_identity::Store, group: GroupHandle) -> Guard {
+        group.alarms().set_unjudged(true);
         let description =
             watch::Sender::new(message!(Description { store: store.to_wire(), why: STARTING.into() }));
         Guard(Arc::new(Shared {

@@ -156,7 +156,12 @@ impl Publisher {
             .set_from_replication(Kind::Foreign, self.links.is_claimed(generation).then(|| CLAIMED.into()));
         notes.alarms.set_from_replication(Kind::NoRoom, refusal.clone());
         status.not_ready_because = refusal.or_else(|| self.cause(quorum)).or(status.not_ready_because);
-        notes.set_ready(status.not_ready_because.is_none());
+        // A member that has just started is ready before it has any links. One that needs none calls nobody.
+        let peers = self.links.heard();
+        let connected = peers.iter().filter(|peer| peer.node.is_some()).count();
+        notes.set_has_quorum(
+            status.not_ready_because.is_none() && connected > 0 && 2 * connected >= peers.len(),
+        );
         if let Some(why) = &mut status.not_ready_because {
             why.extend(self.snapshot.describe());
         }

@@ -71,7 +71,7 @@ pub struct Notes {
     pub(super) lineage: Option<Lineage>,
     /// The member ids of the nodes of other groups that have called this one while they served.
     pub(super) foreign_callers: Mutex<BTreeSet<usize>>,
-    is_ready: AtomicBool,
+    has_quorum: AtomicBool,
     applied: AtomicU64,
     snapshot_bytes: AtomicU64,
 }
@@ -86,8 +86,8 @@ impl Notes {
         self.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_ready(&self, is_ready: bool) {
-        self.is_ready.store(is_ready, Ordering::Relaxed);
+    pub(crate) fn set_has_quorum(&self, has_quorum: bool) {
+        self.has_quorum.store(has_quorum, Ordering::Relaxed);
     }
 
     pub fn fitness(&self) -> Fitness {
@@ -118,7 +118,7 @@ impl Notes {
             snapshot_bytes: self.snapshot_bytes.load(Ordering::Relaxed),
             is_alarmed: self.alarms.against_commands().is_some(),
             is_damaged: self.alarms.is_raised(Kind::Damaged),
-            speaks_only_for_itself: !(self.is_ready.load(Ordering::Relaxed)
+            speaks_only_for_itself: !(self.has_quorum.load(Ordering::Relaxed)
                 && self.alarms.is_known_to_be_the_shops()),
             ..Note::default()
         }
