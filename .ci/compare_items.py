@@ -54,7 +54,9 @@ class Api:
         self.items: dict[tuple[str, str], Item] = {}
         for number, summary in self.definitions.items():
             if summary["crate_id"] == LOCAL_CRATE and len(summary["path"]) == 1:
-                self.add_members(summary["path"][0], self.index[number])
+                # A whole library may be hidden.
+                for root in self.documented([number]):
+                    self.add_members(summary["path"][0], root)
 
     def add_members(self, path: str, parent: Item) -> None:
         for name, item in self.members(parent):
