@@ -54,7 +54,8 @@ pub mod internal {
 
     pub use crate::connector::STATUS_BYTES_MAX;
     pub use crate::operations::{
-        any_purchase, last_backup, record_backup, rotate_signing_key, set_disabled, signing_keys,
+        any_purchase, last_backup, record_backup, reset_password, rotate_signing_key, set_disabled,
+        signing_keys,
     };
     pub use crate::schema::{Customer, Ledger, Product};
     pub use crate::shop_view::ShopView;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use agora_proto::common::{Idempotency, Refusal};
 use agora_proto::message;
 use agora_proto::v1::customer::{
-    Account, Command, Empty, Response, RotateSigningKey, SetDisabled, SigningKey, SigningKeys,
+    Account, Command, Empty, ResetPassword, Response, RotateSigningKey, SetDisabled, SigningKey, SigningKeys,
     command::Body as Change, query::Body as Question, response::Body,
 };
 use prost::Message;
@@ -24,11 +24,37 @@ pub async fn set_disabled(
     key: &[u8],
     deadline: Instant,
 ) -> Outcome<Account> {
-    let idempotency = Some(Idempotency::new("operator", key, &[&change.encode_to_vec()]));
-    let command = message!(Command { idempotency, body: Some(Change::SetDisabled(change)) });
+    let request = change.encode_to_vec();
+    change_account(
+        database,
+        Change::SetDisabled(change),
+        Idempotency::new("operator", key, &[&request]),
+        deadline,
+    )
+    .await
+}
+
+/// Replaces an account's password, which ends its sessions. Retry an unknown outcome with the same key.
+pub async fn reset_password(
+    database: &Database<Customer>,
+    reset: ResetPassword,
+    key: &[u8],
+    deadline: Instant,
+) -> Outcome<Account> {
+    let idempotency = Idempotency::new("operator", key, &[b"reset password", &reset.encode_to_vec()]);
+    change_account(database, Change::ResetPassword(reset), idempotency, deadline).await
+}
+
+async fn change_account(
+    database: &Database<Customer>,
+    change: Change,
+    idempotency: Idempotency,
+    deadline: Instant,
+) -> Outcome<Account> {
+    let command = message!(Command { idempotency: Some(idempotency), body: Some(change) });
     match database.execute(&command, deadline).await?.body {
         Some(Body::Account(account)) => Ok(Ok(account)),
-        Some(Body::UnknownCall(refusal)) => Err(CallError::Malformed(refusal.detail)),
+        Some(Body::UnknownCall(refusal)) => Ok(Err(refusal)),
         other => refused(other),
     }
 }

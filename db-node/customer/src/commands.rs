@@ -2,7 +2,7 @@
 //!
 //! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
-use agora_machine::internal::{EDITS, EVENTS, OPERATIONS, ORDERS};
+use agora_machine::internal::{CHECKOUT, EDITS, EVENTS, OPERATIONS, ORDERS};
 use agora_machine::{FIRST_CLUSTER_VERSION, Malformed, Timestamp};
 use agora_proto::common::{Code, Refusal};
 use agora_proto::v1::customer::{Done, command::Body as Change, response::Body};
@@ -33,6 +33,8 @@ fn requirements(change: &Change) -> (u32, Sender) {
         RotateSigningKey(_) | RecordBackup(_) => (OPERATIONS, Sender::Operator),
         BeginOrder(_) | ChangeLine(_) | AdvanceRefund(_) | ClaimRefunds(_) => (ORDERS, Sender::Frontend),
         CompleteOrder(_) => (EVENTS, Sender::Frontend),
+        Checkout(_) | SetTracking(_) => (CHECKOUT, Sender::Frontend),
+        ResetPassword(_) => (CHECKOUT, Sender::Operator),
         // A command that is missing above is refused at every version.
         _ => (u32::MAX, Sender::Operator),
     }
@@ -72,6 +74,8 @@ impl CustomerDb {
                 | Change::AdvanceRefund(_)
                 | Change::ClaimRefunds(_)
                 | Change::CompleteOrder(_)
+                | Change::Checkout(_)
+                | Change::SetTracking(_)
         ) || once.is_some() && self.system.dedup_reads_history(&self.answers, command)
     }
 
@@ -138,6 +142,9 @@ impl CustomerDb {
             Change::AdvanceRefund(command) => self.advance_refund(&command),
             Change::ClaimRefunds(command) => self.claim_refunds(now, &command),
             Change::CompleteOrder(order) => self.complete_order(now, order),
+            Change::Checkout(command) => self.checkout(now, command),
+            Change::SetTracking(command) => self.set_tracking(now, command),
+            Change::ResetPassword(command) => self.reset_password(command),
             _ => Err(Refusal::new(Code::MalformedRequest, "a command of a later version")),
         }
     }

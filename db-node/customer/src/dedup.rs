@@ -77,7 +77,9 @@ impl CustomerDb {
             Change::ChangePassword(command) => &command.token_hash,
             Change::CloseAccount(command) => &command.token_hash,
             Change::BeginOrder(order) => &order.purchase.as_ref()?.token_hash,
+            Change::Checkout(checkout) => &checkout.order.as_ref()?.purchase.as_ref()?.token_hash,
             Change::ChangeLine(command) => &command.token_hash,
+            Change::SetTracking(command) => &command.token_hash,
             _ => return None,
         };
         let user = self.sessions.rows.get(&validate::token_hash(token).ok()?)?.user;
@@ -131,6 +133,7 @@ fn has_priority(change: &Change) -> bool {
             | Change::CloseSession(_)
             | Change::BeginPurchase(_)
             | Change::BeginOrder(_)
+            | Change::Checkout(_)
     )
 }
 

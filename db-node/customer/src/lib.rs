@@ -8,7 +8,7 @@
 //!
 //! - A username belongs to one account per role, and accounts are never removed.
 //! - A session belongs to an account. Exactly the buyers' sessions have an active cart.
-//! - A saved cart's version increases with each change.
+//! - A saved cart's version increases with each change. Of the purchases that expect one version, at most one completes.
 //! - A purchase is completed or aborted, never both. A buyer's completed purchases are numbered consecutively
 //!   from 1.
 //! - A purchase can be claimed for recovery until it is completed, or aborted with no void owed.
@@ -20,6 +20,7 @@
 mod accounts;
 mod calls;
 mod carts;
+mod checkout;
 mod commands;
 mod dedup;
 mod keys;

@@ -106,7 +106,7 @@ impl CustomerDb {
         self.accounts.add_items_purchased(buyer_id, frozen.iter().map(|line| u64::from(line.quantity)).sum());
         let session =
             self.sessions.rows.get(&token).filter(|session| session.user == UserKey::buyer(buyer_id));
-        self.carts.subtract(session.map(|_| &token), buyer_id, &frozen);
+        self.carts.subtract(session.map(|_| &token), buyer_id, id, &frozen);
         self.erase_address_of_late_purchase(buyer_id, id);
         self.purchase(id)
     }
@@ -128,6 +128,7 @@ impl CustomerDb {
         let void_owed = command.void_owed || row.reservation_may_be_forgotten(now);
         let outcome = Outcome::Aborted { at_ms: now.0, lines: Vec::new(), reason };
         let aborted = PurchaseRow { outcome, ..row };
+        self.carts.locks.remove(&id);
         self.orders.erase_address(id);
         self.orders.erase_details(id, line_count);
         if void_owed {

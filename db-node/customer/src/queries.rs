@@ -23,6 +23,7 @@ pub(crate) fn reads_history(query: &[u8]) -> bool {
             | Question::HasBought(_)
             | Question::GetPurchaseDetails(_)
             | Question::ListEvents(_)
+            | Question::GetSoldLine(_)
     )
 }
 
@@ -57,6 +58,7 @@ impl CustomerDb {
             Question::GetSavedCart(query) => self.get_saved_cart(&query),
             Question::GetPurchaseDetails(query) => self.get_purchase_details(&query),
             Question::ListEvents(query) => self.list_events(&query),
+            Question::GetSoldLine(query) => self.get_sold_line(&query),
             _ => return Err(no_body("query")),
         }))
     }

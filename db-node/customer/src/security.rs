@@ -1,12 +1,12 @@
-//! Account security: password changes, and closed and disabled accounts.
+//! Account security: password changes and resets, and closed and disabled accounts.
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::v1::customer::{
-    ChangePassword, CloseAccount, Done, GetAccount, SetDisabled, Withdrawals, response::Body,
+    ChangePassword, CloseAccount, Done, GetAccount, ResetPassword, SetDisabled, Withdrawals, response::Body,
 };
 
-use crate::keys::Role;
+use crate::keys::{Role, UserKey};
 use crate::state::CustomerDb;
 use crate::validate;
 
@@ -46,11 +46,23 @@ impl CustomerDb {
         Ok(Body::Done(Done {}))
     }
 
+    pub(crate) fn reset_password(&mut self, command: ResetPassword) -> Result<Body, Refusal> {
+        validate::password_hash(&command.password_hash)?;
+        let user = self.open_account(command.role, &command.username)?;
+        self.accounts.rows.update(&user, |row| row.password_hash = command.password_hash);
+        self.security.sources.remove(&user);
+        self.end_sessions_of(user, None);
+        self.get_account(GetAccount { role: command.role, user_id: user.id })
+    }
+
+    fn open_account(&self, role: i32, username: &str) -> Result<UserKey, Refusal> {
+        let user = self.accounts.resolve(validate::role(role)?, username);
+        user.filter(|user| self.accounts.is_open(*user))
+            .ok_or_else(|| Refusal::field("username", "no open account has that role and username"))
+    }
+
     pub(crate) fn set_disabled(&mut self, command: &SetDisabled) -> Result<Body, Refusal> {
-        let user = self.accounts.resolve(validate::role(command.role)?, &command.username);
-        let user = user
-            .filter(|user| self.accounts.rows.get(user).is_some_and(|row| row.is_open()))
-            .ok_or_else(|| Refusal::field("username", "no open account has that role and username"))?;
+        let user = self.open_account(command.role, &command.username)?;
         if command.disabled {
             self.security.disabled.insert(user, ());
             self.end_sessions_of(user, None);

@@ -38,6 +38,7 @@ const ERASURES: TableId = TableId(20);
 const LINE_DETAILS: TableId = TableId(21);
 const EVENTS: TableId = TableId(22);
 const FEEDS: TableId = TableId(23);
+const CART_LOCKS: TableId = TableId(24);
 
 /// The history tables whose removed or overwritten rows must leave the disk soon. Stored answers show carts.
 pub const PERSONAL_HISTORY: [TableId; 2] = [ANSWERS, ADDRESSES];
@@ -77,7 +78,7 @@ impl CustomerDb {
             answers: Answers::new(ANSWERS, max),
             accounts: Accounts::new(ACCOUNTS),
             sessions: Sessions::new(SESSIONS),
-            carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS),
+            carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS, CART_LOCKS),
             purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES, history),
             orders: Orders::new([ADDRESSES, LINES, REFUNDS, ERASURES, LINE_DETAILS], history),
             feeds: Feeds::new(EVENTS, FEEDS, history),
@@ -141,6 +142,7 @@ impl CustomerDb {
             LINE_DETAILS => self.orders.load_details(record),
             EVENTS => self.feeds.load_event(record),
             FEEDS => self.feeds.rows.load(record),
+            CART_LOCKS => self.carts.locks.load(record),
             table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))
@@ -169,6 +171,9 @@ impl CustomerDb {
             if !self.sessions.rows.contains_key(token) {
                 return corrupt(ACTIVE_CARTS, &token.0, "a cart without a session");
             }
+        }
+        if let Some((id, ())) = self.carts.locks.iter().find(|(id, ())| !self.purchases.is_in_flight(**id)) {
+            return corrupt(CART_LOCKS, &id.0, "a lock on a saved cart without a purchase in flight");
         }
         Ok(())
     }

@@ -8,7 +8,8 @@ use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::TRACKING_CHARS;
 use agora_proto::message;
 use agora_proto::v1::customer::{
-    AdvanceRefund, ChangeLine, ClaimPurchases, Done, LineChanged, Refund, RefundStep, Refunds, response::Body,
+    AdvanceRefund, ChangeLine, ClaimPurchases, Done, LineChanged, Refund, RefundStep, Refunds, SetTracking,
+    response::Body,
 };
 use bytes::Bytes;
 
@@ -32,9 +33,7 @@ impl CustomerDb {
         let token = validate::token_hash(&command.token_hash)?;
         let to = Status::from_wire(command.to).filter(|to| *to != Status::Paid);
         let to = to.ok_or_else(|| Refusal::field("to", "must be shipped, cancelled or refunded"))?;
-        if !command.tracking.is_empty() {
-            validate::text("tracking", &command.tracking, TRACKING_CHARS)?;
-        }
+        check_tracking(&command.tracking)?;
         let user = self.sessions.active(&token, now)?.user;
         let Found { sale, buyer_id, bought } = self.find_line(&command.purchase_id, command.item)?;
         let seller = UserKey::seller(sale.seller);
@@ -62,6 +61,20 @@ impl CustomerDb {
         self.erase_address_if_due(key.purchase);
         self.sessions.used(&token, now);
         Ok(Body::LineChanged(message!(LineChanged { refund: self.refund(key, &row) })))
+    }
+
+    pub(crate) fn set_tracking(&mut self, now: Timestamp, command: SetTracking) -> Result<Body, Refusal> {
+        let token = validate::token_hash(&command.token_hash)?;
+        check_tracking(&command.tracking)?;
+        let user = self.sessions.active(&token, now)?.user;
+        let key = self.find_sale(user, &command.purchase_id, command.item)?.line();
+        let row = self.orders.line(key);
+        if row.status != Status::Shipped {
+            return Err(Refusal::new(Code::PurchaseConflict, "only a shipped line has tracking to correct"));
+        }
+        self.orders.lines.insert(&key, &LineRow { tracking: command.tracking, ..row });
+        self.sessions.used(&token, now);
+        Ok(Body::Done(Done {}))
     }
 
     pub(crate) fn advance_refund(&mut self, command: &AdvanceRefund) -> Result<Body, Refusal> {
@@ -120,6 +133,17 @@ impl CustomerDb {
         self.refund(key, &self.orders.line(key))
     }
 
+    /// A line that this user has sold.
+    pub(super) fn find_sale(
+        &self,
+        seller: UserKey,
+        purchase_id: &Bytes,
+        item: Option<ItemId>,
+    ) -> Result<SaleKey, Refusal> {
+        let sale = self.find_line(purchase_id, item)?.sale;
+        if seller == UserKey::seller(sale.seller) { Ok(sale) } else { Err(line_not_found()) }
+    }
+
     fn find_line(&self, purchase_id: &Bytes, item: Option<ItemId>) -> Result<Found, Refusal> {
         let (id, item) = (validate::purchase_id(purchase_id)?, validate::item(item)?);
         let row = self.purchases.row(id).ok_or_else(line_not_found)?;
@@ -127,6 +151,10 @@ impl CustomerDb {
         let (line, sale) = found.ok_or_else(line_not_found)?;
         Ok(Found { sale, buyer_id: row.buyer_id, bought: line.clone() })
     }
+}
+
+fn check_tracking(note: &str) -> Result<(), Refusal> {
+    if note.is_empty() { Ok(()) } else { validate::text("tracking", note, TRACKING_CHARS) }
 }
 
 fn check_transition(from: Status, to: Status) -> Result<(), Refusal> {
@@ -141,6 +169,6 @@ fn check_transition(from: Status, to: Status) -> Result<(), Refusal> {
 }
 
 /// Also for strangers, who must not learn that the purchase exists.
-fn line_not_found() -> Refusal {
+pub(super) fn line_not_found() -> Refusal {
     Refusal::new(Code::PurchaseNotFound, "you have no order with that purchase id and item")
 }

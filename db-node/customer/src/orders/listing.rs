@@ -5,13 +5,14 @@ use agora_proto::common::Refusal;
 use agora_proto::limits::PAGE_ITEMS_MAX;
 use agora_proto::message;
 use agora_proto::v1::customer::{
-    HasBought, ListPurchases, ListSales, ListSoldLines, Order, OrderPage, Purchase, Sale, SaleCursor,
-    SalePage, SoldLine, SoldLinePage, response::Body,
+    GetSoldLine, HasBought, ListPurchases, ListSales, ListSoldLines, Order, OrderPage, Purchase, Sale,
+    SaleCursor, SalePage, SoldLine, SoldLinePage, response::Body,
 };
 use prost::Message;
 
 use crate::keys::{LineKey, PurchaseKey, SaleKey, UserKey};
 use crate::limits::PURCHASES_SEARCHED;
+use crate::orders::lines::line_not_found;
 use crate::state::CustomerDb;
 use crate::tables::order_rows::Status;
 use crate::validate;
@@ -44,12 +45,19 @@ impl CustomerDb {
         let unknown = || Refusal::field("status", "must be paid, shipped, cancelled or refunded");
         let status = query.status.map(|status| Status::from_wire(status).ok_or_else(unknown)).transpose()?;
         let (keys, page) = self.list_sales(&query.page.unwrap_or_default(), status)?;
-        let sales = keys.iter().zip(page.sales).map(|(key, sale)| {
-            let (ship_to, state) = (self.address(sale.buyer_id, key.purchase), self.orders.line(key.line()));
-            let details = sale.line.as_ref().and_then(|line| self.details(key.line(), line));
-            message!(SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()), details })
-        });
+        let sales = keys.iter().zip(page.sales).map(|(key, sale)| self.sold_line(key, sale));
         Ok(Body::SoldLinePage(message!(SoldLinePage { sales: sales.collect(), next: page.next })))
+    }
+
+    pub(crate) fn get_sold_line(&self, query: &GetSoldLine) -> Result<Body, Refusal> {
+        let key = self.find_sale(UserKey::seller(query.seller_id), &query.purchase_id, query.item)?;
+        Ok(Body::SoldLine(self.sold_line(&key, self.sale(&key).ok_or_else(line_not_found)?)))
+    }
+
+    fn sold_line(&self, key: &SaleKey, sale: Sale) -> SoldLine {
+        let (ship_to, state) = (self.address(sale.buyer_id, key.purchase), self.orders.line(key.line()));
+        let details = sale.line.as_ref().and_then(|line| self.details(key.line(), line));
+        message!(SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()), details })
     }
 
     pub(crate) fn has_bought(&self, query: &HasBought) -> Result<Body, Refusal> {

@@ -4,7 +4,7 @@ use agora_machine::{CorruptRecord, Record, Table, TableId};
 use agora_proto::v1::customer::{Cart, CartLine};
 use serde::{Deserialize, Serialize};
 
-use crate::keys::{ItemKey, TokenHash};
+use crate::keys::{ItemKey, PurchaseKey, TokenHash};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Line {
@@ -73,11 +73,13 @@ pub(crate) struct Carts {
     pub(crate) active: Table<TokenHash, ActiveCart>,
     /// By the buyer's id.
     pub(crate) saved: Table<u64, SavedCart>,
+    /// The purchases in flight that expected a version of the saved cart, and use it up if they complete.
+    pub(crate) locks: Table<PurchaseKey, ()>,
 }
 
 impl Carts {
-    pub(crate) fn new(active: TableId, saved: TableId) -> Self {
-        Carts { active: Table::new(active), saved: Table::new(saved) }
+    pub(crate) fn new(active: TableId, saved: TableId, locks: TableId) -> Self {
+        Carts { active: Table::new(active), saved: Table::new(saved), locks: Table::new(locks) }
     }
 
     pub(crate) fn saved_version(&self, buyer_id: u64) -> u64 {
@@ -120,13 +122,20 @@ impl Carts {
     }
 
     /// Removes purchased units from the saved cart and, if the session still exists, from its cart.
-    pub(crate) fn subtract(&mut self, session: Option<&TokenHash>, buyer_id: u64, bought: &[Line]) {
+    pub(crate) fn subtract(
+        &mut self,
+        session: Option<&TokenHash>,
+        buyer_id: u64,
+        id: PurchaseKey,
+        bought: &[Line],
+    ) {
         if let Some(token) = session {
             self.active.update(token, |cart| cart.lines.subtract(bought));
         }
-        let Some(mut saved) = self.saved.get(&buyer_id).cloned() else { return };
+        let had_lock = self.locks.remove(&id).is_some();
+        let mut saved = self.saved.get(&buyer_id).cloned().unwrap_or_default();
         let before = saved.version;
-        if saved.lines.subtract(bought) {
+        if saved.lines.subtract(bought) || had_lock {
             saved.version = before.saturating_add(1);
             if let Some(token) = session {
                 self.active.update(token, |cart| {

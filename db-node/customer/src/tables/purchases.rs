@@ -25,6 +25,7 @@ pub(crate) struct Purchases {
     /// Shares its id with `ended`.
     started: Table<PurchaseKey, PurchaseRow>,
     by_session: OrdSet<(TokenHash, PurchaseKey)>,
+    started_by_buyer: OrdSet<(u64, PurchaseKey)>,
     /// Purchases in flight, and aborted ones that owe a void.
     pub(crate) unfinished: Unfinished<PurchaseKey>,
     ended: Ended,
@@ -45,6 +46,7 @@ impl Purchases {
         Purchases {
             started: Table::new(id),
             by_session: OrdSet::new(),
+            started_by_buyer: OrdSet::new(),
             unfinished: Unfinished::new(unfinished),
             ended: HistoryTable::new(id, history),
             ended_count: 0,
@@ -72,8 +74,13 @@ impl Purchases {
     /// Adds a purchase, leased to the frontend that began it.
     pub(crate) fn begin(&mut self, id: PurchaseKey, row: PurchaseRow, now: Timestamp) {
         self.unfinished.lease_to_runner(id, now);
-        self.by_session.insert((row.token, id));
+        self.index_started(id, &row);
         self.started.insert(id, row);
+    }
+
+    fn index_started(&mut self, id: PurchaseKey, row: &PurchaseRow) {
+        self.by_session.insert((row.token, id));
+        self.started_by_buyer.insert((row.buyer_id, id));
     }
 
     /// Ends a purchase and its lease.
@@ -100,6 +107,7 @@ impl Purchases {
         let started = self.started.remove(&id);
         debug_assert!(started.is_some(), "{id:?} ends twice");
         self.by_session.remove(&(row.token, id));
+        self.started_by_buyer.remove(&(row.buyer_id, id));
         self.ended.insert(&id, row);
         self.ended_count += 1;
     }
@@ -183,6 +191,15 @@ impl Purchases {
         self.by_session.range(of_session).next().is_some()
     }
 
+    pub(crate) fn any_in_flight_of_buyer(&self, buyer_id: u64) -> bool {
+        let first = self.started_by_buyer.get_next(&(buyer_id, PurchaseKey([0; 16])));
+        first.is_some_and(|(buyer, _)| *buyer == buyer_id)
+    }
+
+    pub(crate) fn is_in_flight(&self, id: PurchaseKey) -> bool {
+        self.started.contains_key(&id)
+    }
+
     pub(crate) fn any_expired(&self, now: Timestamp) -> bool {
         self.expiring.first().is_some_and(|(since, _)| since.saturating_add(ms(PURCHASE_KEPT)) < now.0)
     }
@@ -224,7 +241,7 @@ impl Purchases {
         let (id, row) = Ended::decode(record)?;
         match row.outcome {
             Outcome::Started { .. } => {
-                self.by_session.insert((row.token, id));
+                self.index_started(id, &row);
                 return self.started.load(record);
             }
             Outcome::Completed { number, .. } => {

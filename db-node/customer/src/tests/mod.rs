@@ -4,6 +4,8 @@
 mod accounts;
 mod calls;
 mod carts;
+mod checkout;
+mod corrections;
 mod dedup;
 mod events;
 mod extension;
@@ -23,7 +25,9 @@ use agora_proto::customer::command::Body as Change;
 use agora_proto::customer::query::Body as Question;
 use agora_proto::customer::response::Body;
 use agora_proto::customer::*;
+use agora_proto::message;
 use agora_proto::system::Report;
+use agora_proto::v1::customer as v1;
 use bytes::Bytes;
 use prost::Message;
 
@@ -129,6 +133,29 @@ impl Subject {
 
     fn is_open(&self, n: u8) -> bool {
         self.ask(Question::GetSession(GetSession { token_hash: token(n) })).is_ok()
+    }
+}
+
+/// The calls that only the current messages have.
+impl Subject {
+    fn apply(
+        &mut self,
+        key: Option<Idempotency>,
+        change: v1::command::Body,
+    ) -> Result<v1::response::Body, Code> {
+        let command = message!(v1::Command { idempotency: key, body: Some(change) }).encode_to_vec();
+        read_current(&self.db.apply(Timestamp(self.now), &command))
+    }
+
+    fn look_up(&self, question: v1::query::Body) -> Result<v1::response::Body, Code> {
+        read_current(&self.db.query(Timestamp(self.now), &v1::Query::from(question).encode_to_vec()).unwrap())
+    }
+}
+
+fn read_current(response: &[u8]) -> Result<v1::response::Body, Code> {
+    match v1::Response::decode(response).unwrap().body.unwrap() {
+        v1::response::Body::Refusal(refusal) => Err(refusal.code()),
+        body => Ok(body),
     }
 }
 

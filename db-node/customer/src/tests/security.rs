@@ -4,7 +4,7 @@ use super::*;
 use crate::SESSIONS_PER_USER_MAX;
 
 impl Subject {
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.db = CustomerDb::load(self.db.records()).unwrap();
     }
 
