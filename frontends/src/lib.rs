@@ -36,6 +36,12 @@ pub use financial::financial_main;
 #[cfg(fuzzing)]
 pub use {financial::fuzz::fuzz_soap_request, payment::fuzz::fuzz_soap_reply, tcp::fuzz::fuzz_tcp};
 
+/// For Agora's own crates. This is no API: it may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::auth::passwords::hash_password;
+}
+
 /// Runs a buyer frontend until a shutdown signal.
 pub fn buyer_main(args: Vec<OsString>) -> ExitCode {
     server::run(Role::Buyer, args)

@@ -107,6 +107,12 @@ impl Problem {
         Problem::of_http(StatusCode::CONFLICT, "purchase_failed", detail)
     }
 
+    /// `cart_changed`: the cart does not have the `expected_lines`.
+    pub fn cart_changed() -> Self {
+        let detail = "the cart has changed since it was shown; nothing was bought this time";
+        Problem::of_http(StatusCode::CONFLICT, "cart_changed", detail)
+    }
+
     /// `status_conflict`: the line's status does not allow the change.
     pub fn status_conflict(detail: String) -> Self {
         Problem::of_http(StatusCode::CONFLICT, "status_conflict", detail)

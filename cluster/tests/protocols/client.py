@@ -61,9 +61,14 @@ def trade(seller: Client, buyer: Client) -> None:
     assert found == [buyer.call("GetItem", **item)]
     buyer.call("AddItemToCart", **item, quantity=3)
     buyer.call("RemoveItemFromCart", **item, quantity=1)
-    buyer.call("SaveCart")
+    version = buyer.call("SaveCart")["saved_version"]
     assert buyer.call("DisplayCart")["total"] == "12.00"
-    buyer.call("MakePurchase", card=CARD)
+    shown: dict[str, Any] = {"card": CARD, "expected_lines": [item | {"quantity": 2}]}
+    refused = buyer.attempt("MakePurchase", card=CARD, expected_lines=[])
+    assert refused["code"] == "cart_changed"
+    refused = buyer.attempt("MakePurchase", **shown, expected_saved_version=version + 1)
+    assert refused["code"] == "saved_cart_conflict"
+    buyer.call("MakePurchase", **shown, expected_saved_version=version)
     buyer.call("ClearCart")
     buyer.call("ProvideFeedback", **item, vote="up")
     assert buyer.call("GetBuyerPurchases")["items_purchased"] == 2
@@ -89,6 +94,9 @@ def deliver(seller: Client, buyer: Client) -> None:
     assert seller.call("GetSales", status="paid")["sales"][0]["ship_to"] == ship_to
     assert buyer.call("CancelLine", **lines[0]) == {"status": "cancelled"}
     assert seller.call("ShipLine", **lines[1], tracking="1") == {"status": "shipped"}
+    corrected = seller.call("CorrectTracking", **lines[1], tracking="2")
+    assert corrected["tracking"] == "2"
+    assert corrected == seller.call("GetSale", **lines[1])
     assert buyer.attempt("CancelLine", **lines[1])["code"] == "status_conflict"
     assert seller.call("RefundLine", **lines[1], restock=True) == {"status": "refunded"}
     assert buyer.call("GetItem", **item)["quantity"] == 4

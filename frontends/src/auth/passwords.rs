@@ -66,7 +66,6 @@ impl fmt::Debug for Password {
 
 /// The hashing pool.
 pub struct Passwords {
-    argon2: Argon2<'static>,
     /// At normal priority: a lower one starves logins on a busy host. Their number and `courtesy` bound their CPU
     /// share.
     threads: ThreadPool,
@@ -101,14 +100,8 @@ impl Passwords {
     /// # Errors
     /// Argon2 rejects the parameters, or a thread can't be spawned.
     pub fn new(concurrency: usize) -> anyhow::Result<Self> {
-        let params = Params::new(MEMORY_KIB, PASSES, LANES, None).map_err(anyhow::Error::msg)?;
-        let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
         let concurrency = concurrency.clamp(1, 1024);
-        let buffers = BufferPool::default();
-        let (password, salt) = (Uuid::new_v4(), Uuid::new_v4().into_bytes());
-        let dummy_hash = Stretched::new(&argon2, &buffers, password.as_bytes(), &salt)
-            .and_then(|stretched| stretched.phc(&argon2, &salt))
-            .map_err(anyhow::Error::msg)?;
+        let dummy_hash = hash_password(&Uuid::new_v4().to_string())?;
         let threads = ThreadPoolBuilder::new()
             .num_threads(concurrency)
             .thread_name(|_| "password-hash".to_owned())
@@ -116,10 +109,9 @@ impl Passwords {
             .panic_handler(drop)
             .build()?;
         Ok(Passwords {
-            argon2,
             threads,
             courtesy: Arc::default(),
-            buffers,
+            buffers: BufferPool::default(),
             concurrency,
             running: Arc::new(Semaphore::new(concurrency)),
             queues: Mutex::default(),
@@ -133,12 +125,8 @@ impl Passwords {
     /// # Errors
     /// `unavailable`: the queue is full or too slow.
     pub async fn hash(&self, address: Client, password: Password, salt: [u8; 16]) -> Result<String, Problem> {
-        let (argon2, buffers) = (self.argon2.clone(), self.buffers.clone());
-        let hash = move || {
-            Stretched::new(&argon2, &buffers, prepare_password(&password.0).as_bytes(), &salt)?
-                .phc(&argon2, &salt)
-        };
-        self.run(address, hash).await
+        let buffers = self.buffers.clone();
+        self.run(address, move || stored_form(&prepare_password(&password.0), salt, &buffers)).await
     }
 
     /// Verifies a password against a PHC string, for the login with this idempotency key. Returns `None` if
@@ -222,6 +210,21 @@ impl Passwords {
         queues.insert(address, Arc::downgrade(&queue));
         queue
     }
+}
+
+/// Hashes a password into a PHC string with a random salt, on this thread.
+///
+/// # Errors
+/// Argon2 rejects the parameters.
+pub fn hash_password(password: &str) -> anyhow::Result<String> {
+    stored_form(&prepare_password(password), Uuid::new_v4().into_bytes(), &BufferPool::default())
+        .map_err(anyhow::Error::msg)
+}
+
+fn stored_form(password: &str, salt: [u8; 16], buffers: &BufferPool) -> Result<String, HashError> {
+    let argon2 =
+        Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::new(MEMORY_KIB, PASSES, LANES, None)?);
+    Stretched::new(&argon2, buffers, password.as_bytes(), &salt)?.phc(&argon2, &salt)
 }
 
 /// Argon2's working memory, at most one buffer per thread. Reuse avoids page faults and heap fragmentation.
@@ -370,8 +373,7 @@ mod tests {
     async fn passwords_are_normalized_and_older_hashes_still_match() {
         let (passwords, typed) = (Passwords::new(1).unwrap(), "cafe\u{301}\u{a0}noir");
         let new = passwords.hash(here(), password(typed), [7; 16]).await.unwrap();
-        let old = Stretched::new(&passwords.argon2, &passwords.buffers, typed.as_bytes(), &[7; 16]).unwrap();
-        let old = old.phc(&passwords.argon2, &[7; 16]).unwrap();
+        let old = stored_form(typed, [7; 16], &passwords.buffers).unwrap();
         for (text, hash) in [("café noir", &new), (typed, &new), (typed, &old)] {
             assert!(
                 passwords.prove(here(), password(text), Some(hash.clone()), b"").await.unwrap().is_some()

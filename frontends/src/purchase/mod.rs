@@ -15,6 +15,7 @@
 //! - Commit requires an approved payment and stores its authorization id, so completing needs no card.
 //! - Abort requires a release. If the card may have been charged, the purchase owes a void until the
 //!   financial service confirms one. Every approved payment thus ends as a completed purchase or is voided.
+//! - Begin fixes the lines. It checks the expected lines and the saved cart's version in the same command.
 //! - The reservation fixes the total. If it differs from the expected total, no payment is requested.
 //! - A completed purchase id stays completed, even after its key expires: see `docs/guarantees.md`.
 //!
@@ -31,7 +32,7 @@ mod steps;
 
 use agora_proto::common::Code;
 use agora_proto::message;
-use agora_proto::v1::customer::{self, BeginOrder, BeginPurchase, GetPurchase, PurchaseState};
+use agora_proto::v1::customer::{self, BeginOrder, BeginPurchase, Checkout, GetPurchase, PurchaseState};
 use bytes::Bytes;
 use prost::Message;
 use uuid::Builder;
@@ -113,24 +114,36 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
         (Err(Failure::Refused(refusal)), Some(obstacle)) if refusal.code() == Code::InvalidField => {
             Err(obstacle.clone())
         }
-        (begun, _) => Ok(begun?),
+        (Ok(customer::response::Body::CartChanged(_)), _) => Err(Problem::cart_changed()),
+        (begun, _) => Ok(expected!(customer::Purchase, begun?)?),
     }
 }
 
-/// Without an address it sends `BeginPurchase`, which works at any cluster version.
+/// Sends the oldest command that can express the order, so that it works at as many cluster versions as possible.
 async fn send(
     context: &Context,
     order: &Order,
     keyed: Keyed,
     begin: BeginPurchase,
-) -> Result<customer::Purchase, Failure> {
-    let command = match order.ship_to.clone() {
-        None => customer::command::Body::BeginPurchase(begin),
-        ship_to => {
-            customer::command::Body::BeginOrder(message!(BeginOrder { purchase: Some(begin), ship_to }))
+) -> Result<customer::response::Body, Failure> {
+    let with_address = |begin| message!(BeginOrder { purchase: Some(begin), ship_to: order.ship_to.clone() });
+    let command = match preconditions(order) {
+        Some(mut checkout) => {
+            checkout.order = Some(with_address(begin));
+            customer::command::Body::Checkout(checkout)
         }
+        None if order.ship_to.is_some() => customer::command::Body::BeginOrder(with_address(begin)),
+        None => customer::command::Body::BeginPurchase(begin),
     };
-    expected!(customer::Purchase, context.execute_as(&order.caller, keyed, command).await?)
+    context.execute_as(&order.caller, keyed, command).await
+}
+
+/// What the customer database is to check before it begins the purchase, if anything.
+fn preconditions(order: &Order) -> Option<Checkout> {
+    let (expected_lines, expected_saved_version) =
+        (order.expected_lines.clone(), order.expected_saved_version);
+    Some(message!(Checkout { expected_lines, expected_saved_version }))
+        .filter(|it| *it != Checkout::default())
 }
 
 fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
@@ -141,6 +154,8 @@ fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
     request.extend(expected_total.iter().map(|total| &total[..]));
     let ship_to = order.ship_to.as_ref().map(Message::encode_to_vec);
     request.extend(ship_to.as_deref());
+    let preconditions = preconditions(order).as_ref().map(Message::encode_to_vec);
+    request.extend(preconditions.iter().flat_map(|encoded| [&b"expecting"[..], encoded]));
     match attempt {
         0 => order.key.idempotency(scope, &request),
         _ => order.key.idempotency(&scope.within("try", attempt.into()), &request),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use agora_db_client::internal::Store;
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
-use agora_proto::v1::customer::{self, Address};
+use agora_proto::v1::customer::{self, Address, CartLines};
 use agora_proto::v1::product::ReservationState;
 use futures::FutureExt;
 
@@ -32,6 +32,9 @@ pub struct Order {
     pub obstacle: Option<Problem>,
     /// If set, the total must match exactly.
     pub expected_total: Option<Cents>,
+    /// If set, the cart must have exactly these. They are sorted, so that their order is no part of the fingerprint.
+    pub expected_lines: Option<CartLines>,
+    pub expected_saved_version: Option<u64>,
     pub ship_to: Option<Address>,
 }
 

@@ -93,7 +93,7 @@ pub struct Shipment {
     tracking: String,
 }
 
-fn note<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
+pub fn note<'de, D: Deserializer<'de>>(field: D) -> Result<String, D::Error> {
     let note = fields::optional_text(field)?;
     if note.is_empty() {
         return Ok(note);
@@ -217,15 +217,21 @@ async fn change(context: Context, token: Token, request: Request) -> Result<Json
     Ok(Json(LineChanged { status: to }))
 }
 
+/// The response to a failed change of a line.
+pub fn problem(failure: Failure) -> Problem {
+    match failure {
+        Failure::Refused(refusal) if refusal.code() == Code::PurchaseConflict => {
+            Problem::status_conflict(refusal.detail)
+        }
+        failure => failure.into(),
+    }
+}
+
 /// Succeeds once the units are back, whether or not the financial service is up.
 async fn run(context: Context, caller: Caller, keyed: Keyed, command: ChangeLine) -> Result<(), Problem> {
-    let changed = match context.execute_as(&caller, keyed, command::Body::ChangeLine(command)).await {
-        Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseConflict => {
-            return Err(Problem::status_conflict(refusal.detail));
-        }
-        changed => expected!(customer::LineChanged, changed?)?,
-    };
-    let Some(refund) = changed.refund else { return Ok(()) };
+    let changed =
+        context.execute_as(&caller, keyed, command::Body::ChangeLine(command)).await.map_err(problem)?;
+    let Some(refund) = expected!(customer::LineChanged, changed)?.refund else { return Ok(()) };
     let steps = RefundSteps::new(context.app(), refund);
     steps.crash_point("status-changed").await;
     steps.return_line(Instant::now() + RETURN_TIMEOUT).await.map_err(|failure| {

@@ -26,6 +26,7 @@ mod constraints;
 mod credentials;
 mod cursor;
 mod events;
+mod expected_lines;
 mod feedback;
 pub mod fields;
 mod import;
@@ -72,6 +73,8 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
             post "/v1/items/{item_id}/units" => items::update_units,
             post "/v1/import-plan" => import::plan_import,
             get "/v1/sales" => sales::list_sales,
+            get "/v1/sales/{purchase_id}/{item_id}" => sales::show_sale,
+            patch "/v1/sales/{purchase_id}/{item_id}" => sales::correct_sale,
             post "/v1/sales/{purchase_id}/{item_id}/ship" => lines::ship,
             post "/v1/sales/{purchase_id}/{item_id}/refund" => lines::refund,
             get "/v1/events" => events::list_events,

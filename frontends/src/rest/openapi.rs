@@ -132,7 +132,7 @@ mod tests {
             paths(Role::Seller),
             expected(
                 "put /password, post /account/close, get /categories, get /sales, post /import-plan, \
-                 get /events, get /items/{item_id}, \
+                 get /events, get /items/{item_id}, get /sales/{purchase_id}/{item_id}, patch /sales/{purchase_id}/{item_id}, \
                  post /sales/{purchase_id}/{item_id}/ship, post /sales/{purchase_id}/{item_id}/refund, \
                  post /sellers, post /sessions, delete /session, delete /sessions, get /rating, get /sellers/{id}/rating, post /items, \
                  get /items, patch /items/{item_id}, post /items/{item_id}/units, delete /items/{item_id}"

@@ -2,7 +2,9 @@
 
 use agora_proto::Cents;
 use agora_proto::message;
-use agora_proto::v1::customer::{self, LineDetails, LineState, ListPurchases, OrderPage, PurchaseCursor};
+use agora_proto::v1::customer::{
+    self, CartLines, LineDetails, LineState, ListPurchases, OrderPage, PurchaseCursor,
+};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,7 @@ use crate::rest::cursor::{self, Listing};
 use crate::rest::fields::{self, Fields};
 use crate::rest::lines::{self, LineStatus};
 use crate::rest::query::{Page, RawQuery};
+use crate::rest::{expected_lines, saved_cart};
 
 /// How to pay. The card is neither stored nor logged.
 #[derive(Deserialize, ToSchema)]
@@ -36,6 +39,14 @@ pub struct Payment {
     #[schema(value_type = Option<String>, example = "24.68")]
     #[serde(default, deserialize_with = "fields::amount")]
     expected_total: Option<Cents>,
+    /// Buy only if the cart has exactly these lines, in any order. If omitted, any lines are accepted.
+    #[schema(value_type = Option<Vec<saved_cart::SavedLine>>, max_items = 100)]
+    #[serde(default, deserialize_with = "expected_lines::read")]
+    expected_lines: Option<CartLines>,
+    /// Buy only if the cart's `saved_version` is still this, and no other purchase of yours is in flight. At most one
+    /// purchase succeeds with each version.
+    #[serde(default, deserialize_with = "saved_cart::version")]
+    expected_saved_version: Option<u64>,
     #[serde(default, deserialize_with = "address::optional_object")]
     #[schema(value_type = ShipTo, required = false)]
     ship_to: Option<Fields>,
@@ -189,7 +200,8 @@ pub fn rfc3339(ms: u64) -> String {
     (status = 201, description = "It is bought, and paid for", body = PurchaseMade),
     (status = 402, description = "`payment_declined`: nothing was bought, the cart is unchanged", body = ProblemBody),
     (status = 409, description = "`cart_empty`, `insufficient_stock`, `purchase_conflict`, `purchase_failed`; `price_changed`: the \
-     total differs from `expected_total`, and `detail` gives the current total", body = ProblemBody),
+     total differs from `expected_total`, and `detail` gives the current total; `cart_changed` and \
+     `saved_cart_conflict`: see `expected_lines` and `expected_saved_version`", body = ProblemBody),
 ))]
 pub async fn make(
     context: Context,
@@ -199,18 +211,28 @@ pub async fn make(
 ) -> Result<(StatusCode, Json<PurchaseMade>), Problem> {
     let fields = arrived(fields)?;
     let request = async {
-        let (key, Payment { card, expected_total, ship_to }) = (key?, fields?.parse()?);
-        let card = card::read(&card, Month::now())?;
-        Ok((key, expected_total, card, ship_to.as_ref().map(address::read).transpose()?))
+        let (key, payment) = (key?, fields?.parse::<Payment>()?);
+        let card = card::read(&payment.card, Month::now())?;
+        Ok((key, card, payment.ship_to.as_ref().map(address::read).transpose()?, payment))
     };
-    let (caller, (key, expected_total, CheckedCard { card, expired }, ship_to)) =
+    let (caller, (key, CheckedCard { card, expired }, ship_to, payment)) =
         context.renew_deadline().caller(token, request).await?;
     let context = context.extend_deadline();
     let Some(permit) = context.purchase_limit.try_acquire(context.address) else {
         return Err(Problem::unavailable("too many purchases in flight; nothing happened"));
     };
     let obstacle = expired.or(purchase::foreign_store(&context).await);
-    let order = Order { caller, key, card, obstacle, expected_total, ship_to };
+    let Payment { expected_total, expected_lines, expected_saved_version, .. } = payment;
+    let order = Order {
+        caller,
+        key,
+        card,
+        obstacle,
+        expected_total,
+        expected_lines,
+        expected_saved_version,
+        ship_to,
+    };
     // Spawned, so that a disconnect neither cancels the saga nor releases its permit early.
     let purchase = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
         let made = purchase::make(context, order).await;

@@ -1,4 +1,4 @@
-//! `GET /sales`: a seller's sales history.
+//! `/sales`: a seller's sales history, one sale, and the correction of its tracking note.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -9,19 +9,26 @@ use agora_proto::message;
 use agora_proto::v1::customer::{self, LineDetails, SaleCursor};
 use agora_proto::v1::product::Details;
 use axum::Json;
+use bytes::Bytes;
+use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
+use crate::auth::token::Token;
 use crate::databases::{Failure, expected};
-use crate::problem::Problem;
+use crate::idempotency::IdempotencyKey;
+use crate::problem::{Problem, ProblemBody};
 use crate::purchase::id_text;
 use crate::rest::address::ShipTo;
+use crate::rest::body::arrived;
 use crate::rest::cursor::{self, Listing};
+use crate::rest::fields::Fields;
 use crate::rest::items::lookup;
 use crate::rest::lines::{self, LineStatus};
+use crate::rest::path::LinePath;
 use crate::rest::purchases::rfc3339;
-use crate::rest::query::{self, RawQuery, single};
+use crate::rest::query::{self, NoQuery, RawQuery, single};
 
 /// One line of a purchase, with the name and the unit price of that time.
 #[derive(Serialize, ToSchema)]
@@ -136,6 +143,75 @@ pub async fn list_sales(
         sales: page.sales.into_iter().map(|it| Sale::new(it, &current)).collect(),
         next_cursor,
     }))
+}
+
+/// Show one of your sales, such as the one that an event names.
+#[utoipa::path(get, path = "/v1/sales/{purchase_id}/{item_id}", tag = "sales", security(("session" = [])),
+    params(("purchase_id" = String, Path, format = "uuid"), ("item_id" = String, Path, example = "3-17")), responses(
+    (status = 200, description = "The sale", body = Sale),
+    (status = 404, description = "`purchase_not_found`, also for another seller's", body = ProblemBody),
+))]
+pub async fn show_sale(
+    context: Context,
+    caller: Caller,
+    path: LinePath,
+    _: NoQuery,
+) -> Result<Json<Sale>, Problem> {
+    Ok(Json(read_sale(&context, &caller, path.parse()?).await?))
+}
+
+/// A correction of a shipped line.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Correction {
+    /// The new note for the buyer. An empty one removes it.
+    #[schema(max_length = 255)]
+    #[serde(deserialize_with = "lines::note")]
+    tracking: String,
+}
+
+/// Correct the tracking note of a shipped line.
+#[utoipa::path(patch, path = "/v1/sales/{purchase_id}/{item_id}", tag = "sales", security(("session" = [])),
+    request_body = Correction,
+    params(("purchase_id" = String, Path, format = "uuid"), ("item_id" = String, Path, example = "3-17")), responses(
+    (status = 200, description = "The sale as it is now", body = Sale),
+    (status = 404, description = "`purchase_not_found`", body = ProblemBody),
+    (status = 409, description = "`status_conflict`: it is paid, cancelled or refunded", body = ProblemBody),
+))]
+pub async fn correct_sale(
+    context: Context,
+    token: Token,
+    path: LinePath,
+    key: Result<IdempotencyKey, Problem>,
+    fields: Result<Fields, Problem>,
+) -> Result<Json<Sale>, Problem> {
+    let fields = arrived(fields)?;
+    let request = async { Ok((key?, path.parse()?, fields?.parse()?)) };
+    let (caller, (key, line, Correction { tracking })) =
+        context.renew_deadline().caller(token, request).await?;
+    let mut command =
+        message!(customer::SetTracking { purchase_id: line.0.clone(), item: Some(line.1), tracking });
+    // Before the token is added, since a retry may come from another session.
+    let keyed = key.idempotency(&caller.user.scope, &[b"set tracking", &command.encode_to_vec()]);
+    command.token_hash = caller.token.hash();
+    context.renew_deadline().claim_if_possible(&key, caller.user.id, &keyed).await?;
+    let (context, command) = (context.renew_deadline(), customer::command::Body::SetTracking(command));
+    context.execute_as(&caller, keyed, command).await.map_err(lines::problem)?;
+    // A separate read, so that the stored response holds no address. Any other error would say that nothing happened.
+    read_sale(&context, &caller, line).await.map(Json).map_err(|_| Problem::outcome_unknown())
+}
+
+async fn read_sale(
+    context: &Context,
+    caller: &Caller,
+    (purchase_id, item): (Bytes, ItemId),
+) -> Result<Sale, Failure> {
+    let query = message!(customer::GetSoldLine { seller_id: caller.user.id, purchase_id, item: Some(item) });
+    let found =
+        context.databases.query_customer(context.deadline, customer::query::Body::GetSoldLine(query)).await?;
+    let line = expected!(customer::SoldLine, found)?;
+    let current = current_details(context, std::slice::from_ref(&line)).await;
+    Ok(Sale::new(line, &current))
 }
 
 /// For the sales that have no details on record. Best effort, so that listing sales needs only the customer database.

@@ -23,7 +23,7 @@ pub struct SavedCartExpected {
     expected_version: Option<u64>,
 }
 
-fn version<'de, D: Deserializer<'de>>(field: D) -> Result<Option<u64>, D::Error> {
+pub fn version<'de, D: Deserializer<'de>>(field: D) -> Result<Option<u64>, D::Error> {
     fields::nullable(field, "a whole number from 0", |value| value.as_u64())
 }
 

@@ -36,6 +36,8 @@ const SELLER: &[Call] = &[
     ("GetItem", "GET", "/items/{item_id}"),
     ("GetEvents", "GET", "/events"),
     ("GetSales", "GET", "/sales"),
+    ("GetSale", "GET", "/sales/{purchase_id}/{item_id}"),
+    ("CorrectTracking", "PATCH", "/sales/{purchase_id}/{item_id}"),
     ("ShipLine", "POST", "/sales/{purchase_id}/{item_id}/ship"),
     ("RefundLine", "POST", "/sales/{purchase_id}/{item_id}/refund"),
 ];

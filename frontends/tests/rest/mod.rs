@@ -4,6 +4,7 @@ mod accounts;
 mod bad_input;
 mod bought;
 mod buying;
+mod checkout;
 mod events;
 mod fairness;
 mod items;

@@ -168,6 +168,8 @@ async fn seller_responses_conform() {
     let id = item.as_str().unwrap();
     let sale = format!("/sales/{}/{id}", User::buyer(&cluster).await.order(id, 1).await);
     described.call("POST", &format!("{sale}/ship"), json!({"tracking": "1Z"}), 200).await;
+    described.call("PATCH", &sale, json!({"tracking": "2Z"}), 200).await;
+    described.call("GET", &sale, Value::Null, 200).await;
     described.call("POST", &format!("{sale}/refund"), json!({}), 200).await;
     described.call("POST", &format!("{sale}/ship"), json!({}), 409).await;
     described.call("GET", "/sales", Value::Null, 200).await;

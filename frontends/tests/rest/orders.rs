@@ -95,6 +95,37 @@ async fn an_order_is_shipped_and_then_refunded() {
 }
 
 #[tokio::test]
+async fn a_seller_reads_one_sale_and_corrects_its_tracking_while_it_is_shipped() {
+    let order = Order::place(&shared()).await;
+    let (api, path) = (&order.seller.api, format!("/sales/{}/{}", order.id, order.item));
+    let correct = |body| api.call("PATCH", &path).json(body);
+    assert_eq!([api.get(&path).await.ok(200)], *order.sales("").await);
+    correct(json!({"tracking": "DHL 2"})).send().await.problem(409, "status_conflict");
+    api.post(&order.path("ship"), json!({"tracking": "DHL 1"})).await.ok(200);
+
+    let first = correct(json!({"tracking": "DHL 2"})).key("k");
+    let corrected = first.again().send().await.ok(200);
+    assert_eq!((&corrected["tracking"], &corrected["ship_to"]), (&json!("DHL 2"), &address()));
+    assert_eq!(order.purchase().await["lines"][0]["tracking"], "DHL 2");
+    correct(json!({"tracking": "DHL 3"})).key("k").send().await.problem(422, "idempotency_key_reused");
+    correct(json!({"tracking": ""})).send().await.ok(200);
+    assert_eq!(first.send().await.ok(200).get("tracking"), None, "a late duplicate changes nothing");
+    for body in [json!({}), json!({"tracking": 7}), json!({"tracking": "x".repeat(256)})] {
+        correct(body).send().await.at_fault("tracking");
+    }
+
+    let stranger = User::seller(&order.seller.cluster).await.api;
+    stranger.get(&path).await.problem(404, "purchase_not_found");
+    stranger
+        .call("PATCH", &path)
+        .json(json!({"tracking": "x"}))
+        .send()
+        .await
+        .problem(404, "purchase_not_found");
+    api.get(&format!("/sales/{}/0-999999", order.id)).await.problem(404, "purchase_not_found");
+}
+
+#[tokio::test]
 async fn cancelling_returns_stock_and_money_once() {
     let cluster = shared();
     let order = Order::place(&cluster).await;

@@ -1,0 +1,93 @@
+//! A purchase that expects the cart that was shown.
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+use crate::api::{User, card, category, lamp};
+use crate::cluster::shared;
+
+/// A buyer with one unit each of two lamps that cost the same, and a third such lamp.
+async fn with_cart() -> (User, [String; 3]) {
+    let cluster = shared();
+    let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
+    let items = [
+        seller.sell(lamp(category())).await,
+        seller.sell(lamp(category())).await,
+        seller.sell(lamp(category())).await,
+    ];
+    buyer.add_to_cart(&items[0], 1).await;
+    buyer.add_to_cart(&items[1], 1).await;
+    (buyer, items)
+}
+
+async fn payment_for_shown_cart(buyer: &User) -> Value {
+    let cart = buyer.api.get("/cart").await.ok(200);
+    let lines = cart["lines"].as_array().unwrap().iter();
+    let lines =
+        Vec::from_iter(lines.map(|line| json!({"item_id": line["item_id"], "quantity": line["quantity"]})));
+    json!({"card": card()["card"], "expected_total": cart["total"], "expected_lines": lines,
+           "expected_saved_version": cart["saved_version"]})
+}
+
+async fn purchases(buyer: &User) -> usize {
+    buyer.api.get("/purchases").await.ok(200)["purchases"].as_array().unwrap().len()
+}
+
+#[tokio::test]
+async fn an_item_that_was_swapped_for_one_of_the_same_price_is_not_bought() {
+    let (buyer, [_, shown, other]) = with_cart().await;
+    let stale = payment_for_shown_cart(&buyer).await;
+    buyer.api.delete(&format!("/cart/items/{shown}")).await.ok(200);
+    buyer.add_to_cart(&other, 1).await;
+    buyer.api.post("/purchases", stale).await.problem(409, "cart_changed");
+    assert_eq!(buyer.api.get(&format!("/items/{other}")).await.ok(200)["quantity"], 10);
+
+    let mut payment = payment_for_shown_cart(&buyer).await;
+    let pay = async |payment: &Value| {
+        buyer.api.call("POST", "/purchases").key("k").json(payment.clone()).send().await
+    };
+    let bought = pay(&payment).await.ok(201);
+    payment["expected_lines"].as_array_mut().unwrap().reverse();
+    assert_eq!(pay(&payment).await.ok(201), bought, "a retry, in another order and with an empty cart");
+    for (field, value) in
+        [("expected_lines", json!([])), ("expected_lines", json!(null)), ("expected_saved_version", json!(1))]
+    {
+        let mut another = payment.clone();
+        another[field] = value;
+        pay(&another).await.problem(422, "idempotency_key_reused");
+    }
+    assert_eq!(purchases(&buyer).await, 1);
+}
+
+#[tokio::test]
+async fn of_devices_that_pay_for_one_saved_cart_one_buys_it() {
+    let (buyer, _) = with_cart().await;
+    buyer.api.put("/saved-cart", json!({})).await.ok(200);
+    let payment = payment_for_shown_cart(&buyer).await;
+    let mut devices = Vec::new();
+    for frontend in buyer.cluster.buyers.iter().cycle().take(4) {
+        devices.push(buyer.log_in().await.api.at(frontend));
+    }
+    let mut answers = join_all(devices.iter().map(|device| device.post("/purchases", payment.clone()))).await;
+    answers.push(buyer.api.post("/purchases", payment).await);
+    answers.sort_by_key(|answer| answer.status);
+    answers.remove(0).ok(201);
+    answers.iter().for_each(|answer| answer.problem(409, "saved_cart_conflict"));
+    assert_eq!(purchases(&buyer).await, 1);
+}
+
+#[tokio::test]
+async fn malformed_expectations_name_their_field() {
+    let (buyer, _) = with_cart().await;
+    let line = json!({"item_id": "3-1", "quantity": 1});
+    let too_many =
+        Vec::from_iter((1..=101).map(|number| json!({"item_id": format!("3-{number}"), "quantity": 1})));
+    let lines = json!([line, [line, line], too_many, [{"item_id": "3-1"}], [{"item_id": "x", "quantity": 1}],
+        [{"item_id": "3-1", "quantity": 0}], [{"item_id": "3-1", "quantity": 1, "price": "1.00"}]]);
+    for (field, values) in [("expected_lines", lines), ("expected_saved_version", json!([-1, "1", 1.5]))] {
+        for value in values.as_array().unwrap() {
+            buyer.api.post("/purchases", json!({"card": card()["card"], field: value})).await.at_fault(field);
+        }
+    }
+    assert_eq!(purchases(&buyer).await, 0);
+}
