@@ -9,9 +9,9 @@ use serde_json::json;
 use crate::client::{Client, Role};
 use crate::error::Error;
 use crate::model::{
-    AddToCart, Address, Card, Cart, DetailedItem, DetailedItemPage, Feedback, Item, ItemPage, LineChanged,
-    LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, SaveCart, SavedCart, Search, Sort,
-    TextSearch, Vote,
+    Address, Card, Cart, DetailedItem, DetailedItemPage, Expected, Feedback, Item, ItemPage, ItemUnits,
+    LineChanged, LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, SaveCart, SavedCart,
+    Search, Sort, TextSearch, Vote,
 };
 use crate::transport::{Request, purchase_segment};
 
@@ -81,7 +81,7 @@ impl Client<Buyer> {
         item: ItemId,
         quantity: u32,
     ) -> Result<T, Error> {
-        let body = AddToCart { item_id: item, quantity };
+        let body = ItemUnits { item_id: item, quantity };
         self.write(Request::write(Method::POST, "/cart/items").json(&body)?).await
     }
 
@@ -148,18 +148,38 @@ impl Client<Buyer> {
         ship_to: Option<&Address>,
         expected_total: Option<Cents>,
     ) -> Result<Purchase, Error> {
-        self.place_order_as(card, ship_to, expected_total).await
+        self.checkout(card, ship_to, &Expected { total: expected_total, ..Expected::default() }).await
     }
 
-    pub(crate) async fn place_order_as<T: DeserializeOwned>(
+    /// Like [`place_order`](Self::place_order), but buys only the cart that the buyer saw, and only once, even if they
+    /// pay for it on two devices. A retry with the same idempotency key must expect the same.
+    ///
+    /// # Errors
+    /// `cart_changed`, `saved_cart_conflict`, and those of [`place_order`](Self::place_order).
+    pub async fn checkout(
         &self,
         card: &Card,
         ship_to: Option<&Address>,
-        expected_total: Option<Cents>,
+        expected: &Expected,
+    ) -> Result<Purchase, Error> {
+        self.checkout_as(card, ship_to, expected).await
+    }
+
+    pub(crate) async fn checkout_as<T: DeserializeOwned>(
+        &self,
+        card: &Card,
+        ship_to: Option<&Address>,
+        expected: &Expected,
     ) -> Result<T, Error> {
-        let expected_total = expected_total.map(|total| total.to_string());
-        self.write(Request::payment("/purchases").json(&MakePurchase { card, expected_total, ship_to })?)
-            .await
+        let units = |&(item_id, quantity): &(ItemId, u32)| ItemUnits { item_id, quantity };
+        let body = MakePurchase {
+            card,
+            expected_total: expected.total.map(|total| total.to_string()),
+            expected_lines: expected.lines.as_ref().map(|lines| lines.iter().map(units).collect()),
+            expected_saved_version: expected.saved_version,
+            ship_to,
+        };
+        self.write(Request::payment("/purchases").json(&body)?).await
     }
 
     /// Lists this buyer's purchases, newest first.

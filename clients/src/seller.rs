@@ -9,9 +9,9 @@ use serde_json::json;
 use crate::client::{Client, Role, parse};
 use crate::error::Error;
 use crate::model::{
-    DetailedItem, DetailedItemPage, DetailedSalePage, DetailsEdit, Item, ItemDetails, ItemEdit, ItemPage,
-    LineChanged, LineStatus, NewItem, Page, Rating, RegisteredItem, Restock, SalePage, Uncategorized,
-    UnitsOnSale, WithDetails,
+    DetailedItem, DetailedItemPage, DetailedSale, DetailedSalePage, DetailsEdit, Item, ItemDetails, ItemEdit,
+    ItemPage, LineChanged, LineStatus, NewItem, Page, Rating, RegisteredItem, Restock, SalePage,
+    Uncategorized, UnitsOnSale, WithDetails,
 };
 use crate::transport::{Request, purchase_segment};
 
@@ -141,6 +141,28 @@ impl Client<Seller> {
         self.read(Request::get("/sales", status.into_iter().chain(page.query()).collect())).await
     }
 
+    /// Returns one of this seller's sales with its address and status, such as the one that an event names.
+    ///
+    /// # Errors
+    /// `purchase_not_found`.
+    pub async fn sale(&self, purchase_id: &str, item: ItemId) -> Result<DetailedSale, Error> {
+        self.read(Request::get(sale_path(purchase_id, item)?, Vec::new())).await
+    }
+
+    /// Replaces the tracking note of a shipped line, and returns the sale. An empty note removes it.
+    ///
+    /// # Errors
+    /// `purchase_not_found`, `status_conflict`, `invalid_field`.
+    pub async fn correct_tracking(
+        &self,
+        purchase_id: &str,
+        item: ItemId,
+        tracking: &str,
+    ) -> Result<DetailedSale, Error> {
+        let request = Request::write(Method::PATCH, sale_path(purchase_id, item)?);
+        self.write(request.json(&json!({ "tracking": tracking }))?).await
+    }
+
     /// Marks a paid line as shipped, and returns its new status.
     ///
     /// # Errors
@@ -151,7 +173,7 @@ impl Client<Seller> {
         item: ItemId,
         tracking: Option<&str>,
     ) -> Result<LineStatus, Error> {
-        let path = format!("/sales/{}/{item}/ship", purchase_segment(purchase_id)?);
+        let path = sale_path(purchase_id, item)? + "/ship";
         let body = tracking.map_or(json!({}), |tracking| json!({ "tracking": tracking }));
         let changed: LineChanged = self.write(Request::write(Method::POST, path).json(&body)?).await?;
         Ok(changed.status)
@@ -168,7 +190,7 @@ impl Client<Seller> {
         item: ItemId,
         restock: Restock,
     ) -> Result<LineStatus, Error> {
-        let path = format!("/sales/{}/{item}/refund", purchase_segment(purchase_id)?);
+        let path = sale_path(purchase_id, item)? + "/refund";
         let body = json!({ "restock": restock == Restock::Yes });
         let changed: LineChanged = self.write(Request::payment(path).json(&body)?).await?;
         Ok(changed.status)
@@ -191,4 +213,8 @@ impl Client<Seller> {
     pub async fn remove_item(&self, item: ItemId) -> Result<(), Error> {
         self.write_raw(Request::write(Method::DELETE, format!("/items/{item}"))).await.map(drop)
     }
+}
+
+fn sale_path(purchase_id: &str, item: ItemId) -> Result<String, Error> {
+    Ok(format!("/sales/{}/{item}", purchase_segment(purchase_id)?))
 }

@@ -15,6 +15,7 @@ const CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99",
     "total":"39.98","saved_version":4}"#;
 const BOUGHT: &str = r#"{"purchase_id":"p-1","lines":[{"item_id":"3-17","name":"Lamp","seller_id":12,"price":"19.99","quantity":2}],
     "total":"39.98"}"#;
+const EXPECTED: &str = r#""expected_total":"39.98","expected_lines":[{"item_id":"3-17","quantity":2}],"expected_saved_version":4"#;
 /// Generous: the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -159,7 +160,7 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
         "{bodies:?}"
     );
     assert_eq!(bodies[2], r#"{"vote":"down"}"#);
-    let expects = |body: &String| body.contains(r#""expected_total":"39.98""#);
+    let expects = |body: &String| body.contains(EXPECTED);
     assert_eq!((expects(&bodies[4]), expects(&bodies[5])), (true, false), "it was shown once: {bodies:?}");
     let history = std::fs::read_to_string(state.path().join("agora/buyer-history")).unwrap();
     for line in ["login ada", "cart", "feedback 3-17 down", "buyer buy", "exit"] {
@@ -189,6 +190,43 @@ async fn an_interrupt_ends_a_call_and_not_the_shell() {
     shell.shows("buyer (not logged in)> ");
     shell.types("exit\r");
     shell.ends();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_of_an_interrupted_purchase_repeats_it_for_the_cart_that_was_shown() {
+    let (server, state) = (Server::playing([Step::ok(CART), Step::Hang]).await, tempfile::tempdir().unwrap());
+    let buy = |more: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_buyer"));
+        command.args([
+            "buy",
+            "--card-number",
+            "4111111111111111",
+            "--expiry",
+            "12/2099",
+            "--security-code",
+            "737",
+        ]);
+        command.args(more).env_clear().env("AGORA_BUYER_SERVERS", server.url());
+        let mut terminal = Terminal::running(command, state.path());
+        terminal.shows("name on the card: ");
+        terminal.types("Ada\r");
+        terminal
+    };
+    let mut first = buy(&[]);
+    while server.seen().len() < 2 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let pid = nix::unistd::Pid::from_raw(first.child.id().try_into().unwrap());
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
+    first.shows("exactly once");
+    let screen = String::from_utf8_lossy(&first.screen.lock().unwrap()).into_owned();
+    let key = screen.split_whitespace().skip_while(|word| *word != "--idempotency-key").nth(1).unwrap();
+    server.go_on_with(Step::status(201, BOUGHT));
+    buy(&["--idempotency-key", key]).ends();
+    let seen = server.seen();
+    let (sent, again) = (&seen[1], seen.last().unwrap());
+    assert!(sent.body.contains(EXPECTED), "{}", sent.body);
+    assert_eq!((&again.key, &again.body), (&sent.key, &sent.body));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -121,22 +121,21 @@ impl<P: Program> Executor<P> {
             Invocation::Call(mut command) => {
                 let key = match given {
                     // No preview: a retry refers to the cart of the original call.
-                    Some(key) => {
-                        P::restore_from_key(&mut command, key);
-                        Key::Given(key)
-                    }
+                    Some(key) => Key::Given(P::restore_from_key(&mut command, key)?),
                     None => {
                         self.show_preview(&mut command)?;
-                        Key::New { suffix: P::key_suffix(&command) }
+                        Key::New { suffix: P::key_suffix(&command).sent }
                     }
                 };
+                let only_shown = P::key_suffix(&command).only_shown;
                 if per_call.json {
                     P::for_json(&mut command);
                 }
                 let key = if P::is_bulk(&command) { Key::Bulk } else { key };
                 let command = P::prepare(command)?;
                 let is_write = P::is_write(&command);
-                (self.call(async |client| P::run(&client, command).await, key, is_write), is_write)
+                let output = self.call(async |client| P::run(&client, command).await, key, is_write);
+                (output.map_err(|error| error.append_to_key(&only_shown)), is_write)
             }
         };
         if matches!(output, Ok(_) | Err(CliError::Call(Error::Refused { .. }))) {

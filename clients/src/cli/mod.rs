@@ -46,3 +46,11 @@ pub fn buyer_command() -> clap::Command {
 pub fn seller_command() -> clap::Command {
     run::command::<Seller>()
 }
+
+/// The password for `agora reset-password`, from `AGORA_NEW_PASSWORD`, a prompt or standard input.
+#[doc(hidden)]
+pub fn new_password() -> Result<String, impl std::error::Error + Send + Sync + 'static> {
+    let given = std::env::var_os("AGORA_NEW_PASSWORD").map(OsString::into_string).transpose();
+    let given = given.map_err(|_| failure::CliError::Local("AGORA_NEW_PASSWORD is not UTF-8".into()))?;
+    prompt::new_secret(given, "new password")
+}

@@ -26,6 +26,14 @@ impl Metadata {
     }
 }
 
+/// What follows the unique part of a generated idempotency key.
+#[derive(Default)]
+pub(super) struct KeySuffix {
+    pub sent: String,
+    /// This follows it in the key that the user is told to retry with.
+    pub only_shown: String,
+}
+
 /// A role that has a CLI.
 pub(super) trait Program: Role {
     /// The role's own commands. Account commands are shared.
@@ -40,11 +48,13 @@ pub(super) trait Program: Role {
         Ok(None)
     }
     /// The suffix for a generated idempotency key.
-    fn key_suffix(_command: &Self::Command) -> String {
-        String::new()
+    fn key_suffix(_command: &Self::Command) -> KeySuffix {
+        KeySuffix::default()
     }
-    /// Restores the arguments that [`Self::key_suffix`] encoded, for a retry.
-    fn restore_from_key(_command: &mut Self::Command, _key: &str) {}
+    /// Restores the arguments that [`Self::key_suffix`] encoded, for a retry. Returns the key to send.
+    fn restore_from_key<'a>(_command: &mut Self::Command, key: &'a str) -> Result<&'a str, CliError> {
+        Ok(key)
+    }
     /// Prompts for or reads missing input, so that [`Self::run`] waits only for servers.
     fn prepare(command: Self::Command) -> Result<Self::Command, CliError> {
         Ok(command)

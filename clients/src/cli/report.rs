@@ -142,8 +142,8 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
         "insufficient_stock" if name == "buyer" => "See how many units are on sale: agora buyer item ITEM_ID".to_owned(),
         "insufficient_stock" => "See how many units are on sale: agora seller items".to_owned(),
         "saved_cart_conflict" => {
-            "Another session saved its cart, or bought it. `agora buyer cart` shows the current saved \
-             version; `agora buyer save --expected-version N` replaces it."
+            "Another session saved its cart, or bought it: before you buy, see `agora buyer purchases`. \
+             `agora buyer cart` shows the current saved version; `agora buyer save --expected-version N` replaces it."
                 .to_owned()
         }
         "purchase_conflict" => "Another purchase of this session is in flight. Check its outcome: agora buyer purchases".to_owned(),
@@ -152,10 +152,11 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
             format!("Only a paid line can be cancelled; its seller can refund a shipped one. See its status: {}", list_orders(name))
         }
         "status_conflict" => {
-            format!("Only a paid line can be shipped, and only a paid or shipped one refunded. See its status: {}", list_orders(name))
+            format!("Only a paid line can be shipped, only a shipped one corrected, and only those two refunded. See its status: {}", list_orders(name))
         }
         "purchase_required" => "This marketplace takes feedback only on items that you bought.".to_owned(),
         "purchase_failed" => "Nothing was bought, and the cart is unchanged. Try again later, without --idempotency-key.".to_owned(),
+        "cart_changed" => "To see the cart as it is now and pay for that, buy again without --idempotency-key.".to_owned(),
         "price_changed" => "The cart is unchanged. Check the new total, then buy again: agora buyer cart".to_owned(),
         "payment_declined" => "Nothing was bought, and the cart is unchanged. Try again, or use another card.".to_owned(),
         "wrong_role" => format!(

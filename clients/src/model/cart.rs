@@ -35,6 +35,27 @@ pub struct CartLine {
     pub available: u64,
 }
 
+/// What a buyer agrees to pay for. [`BuyerClient::checkout`](crate::BuyerClient::checkout) checks each part that is set.
+///
+/// Make it from the [`Cart`] that the buyer saw: `Expected::from(&cart)`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expected {
+    /// The total. Another one is refused with `price_changed`.
+    pub total: Option<Cents>,
+    /// The items and their quantities, in any order. Others are refused with `cart_changed`.
+    pub lines: Option<Vec<(ItemId, u32)>>,
+    /// The saved cart's version. At most one purchase succeeds with it, and the others get `saved_cart_conflict`.
+    pub saved_version: Option<u64>,
+}
+
+impl From<&Cart> for Expected {
+    fn from(cart: &Cart) -> Self {
+        let lines = cart.lines.iter().map(|line| (line.item_id, line.quantity)).collect();
+        Expected { total: Some(cart.total), lines: Some(lines), saved_version: Some(cart.saved_version) }
+    }
+}
+
 /// The result of saving a cart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCart {
@@ -43,7 +64,7 @@ pub struct SavedCart {
 }
 
 #[derive(Serialize)]
-pub(crate) struct AddToCart {
+pub(crate) struct ItemUnits {
     #[serde(with = "text")]
     pub item_id: ItemId,
     pub quantity: u32,
@@ -63,6 +84,13 @@ pub(crate) struct TitledCart {
     #[serde(with = "text")]
     pub total: Cents,
     pub saved_version: u64,
+}
+
+#[cfg(feature = "cli")]
+impl From<TitledCart> for Cart {
+    fn from(TitledCart { lines, total, saved_version }: TitledCart) -> Self {
+        Cart { lines: lines.into_iter().map(|titled| titled.line).collect(), total, saved_version }
+    }
 }
 
 #[cfg(feature = "cli")]

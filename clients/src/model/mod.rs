@@ -15,8 +15,8 @@ mod text;
 pub(crate) use account::{AccountCreated, Credentials, OpenedSession};
 pub use account::{NewAccount, Session};
 pub use agora_catalog::{Condition, ItemDetails, NewItem};
-pub(crate) use cart::{AddToCart, SaveCart};
-pub use cart::{Cart, CartLine, SavedCart};
+pub use cart::{Cart, CartLine, Expected, SavedCart};
+pub(crate) use cart::{ItemUnits, SaveCart};
 #[cfg(feature = "cli")]
 pub(crate) use cart::{TitledCart, TitledLine};
 pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};

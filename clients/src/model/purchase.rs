@@ -6,7 +6,7 @@ use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use serde::{Deserialize, Serialize};
 
-use super::{Address, text};
+use super::{Address, ItemUnits, text};
 
 /// A payment card. `Debug` redacts every field.
 #[derive(Clone, PartialEq, Eq, Serialize)]
@@ -32,6 +32,10 @@ pub(crate) struct MakePurchase<'a> {
     pub card: &'a Card,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_total: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_lines: Option<Vec<ItemUnits>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_saved_version: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ship_to: Option<&'a Address>,
 }

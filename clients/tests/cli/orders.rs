@@ -99,6 +99,10 @@ async fn both_parties_see_the_status_and_the_address() {
     let sale = with(
         json!({ "purchase_id": "p-1", "at": "noon", "buyer_id": 7, "buyer_name": "A", "ship_to": address() }),
     );
+    shows("seller", &["sale", "p-1", "3-17"], &sale, &words).await;
+    let (request, body, _) =
+        run("seller", &["correct", "p-1", "3-17", "--tracking", "DHL 7"], "", &sale).await;
+    assert_eq!((&request[..], body), ("PATCH /v1/sales/p-1/3-17", json!({ "tracking": "DHL 7" })));
     let page = json!({ "sales": [sale], "next_cursor": null });
     shows("seller", &["sales"], &page, &words).await;
     assert_eq!(run("seller", &["sales", "--status", "paid"], "", &page).await.0, "GET /v1/sales?status=paid");

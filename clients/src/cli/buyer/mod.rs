@@ -4,6 +4,7 @@ mod address;
 mod cart;
 mod payment;
 mod purchases;
+mod retry_key;
 mod search;
 
 use clap::Subcommand;
@@ -13,8 +14,8 @@ use super::items;
 use super::orders::LineArguments;
 use super::output::Output;
 use super::paging::Paging;
-use super::program::{Metadata, Program};
-use crate::model::{TitledCart, Vote};
+use super::program::{KeySuffix, Metadata, Program};
+use crate::model::{Cart, Expected, TitledCart, Vote};
 use crate::{Buyer, BuyerClient, ItemId};
 
 #[derive(Subcommand)]
@@ -98,21 +99,23 @@ impl Program for Buyer {
         match command {
             BuyerCommand::Buy(payment) if !payment.is_complete() => {
                 let cart: TitledCart = client.cart_as().await?;
-                payment.expected_total = payment.expected_total.or(Some(cart.total));
-                cart::to_buy(&cart).map(Some)
+                let output = cart::to_buy(&cart)?;
+                payment.shown = Expected::from(&Cart::from(cart));
+                Ok(Some(output))
             }
             _ => Ok(None),
         }
     }
 
-    fn key_suffix(command: &BuyerCommand) -> String {
-        if let BuyerCommand::Buy(payment) = command { payment.key_suffix() } else { String::new() }
+    fn key_suffix(command: &BuyerCommand) -> KeySuffix {
+        match command {
+            BuyerCommand::Buy(payment) => retry_key::suffix(&payment.expected()),
+            _ => KeySuffix::default(),
+        }
     }
 
-    fn restore_from_key(command: &mut BuyerCommand, key: &str) {
-        if let BuyerCommand::Buy(payment) = command {
-            payment.restore_from_key(key);
-        }
+    fn restore_from_key<'a>(command: &mut BuyerCommand, key: &'a str) -> Result<&'a str, CliError> {
+        if let BuyerCommand::Buy(payment) = command { payment.restore_from_key(key) } else { Ok(key) }
     }
 
     fn prepare(command: BuyerCommand) -> Result<BuyerCommand, CliError> {
@@ -148,10 +151,8 @@ impl Program for Buyer {
             BuyerCommand::Save { expected_version } => cart::saved(client.save_cart(expected_version).await?),
             BuyerCommand::Clear => cart::cleared(client.clear_cart().await?),
             BuyerCommand::Buy(payment) => {
-                let (ship_to, expected_total) = (payment.ship_to.address(), payment.expected_total);
-                purchases::bought(
-                    &client.place_order_as(&payment.card()?, ship_to.as_ref(), expected_total).await?,
-                )
+                let (ship_to, expected) = (payment.ship_to.address(), payment.expected());
+                purchases::bought(&client.checkout_as(&payment.card()?, ship_to.as_ref(), &expected).await?)
             }
             BuyerCommand::Cancel(line) => line.changed(client.cancel(&line.purchase_id, line.item_id).await?),
             BuyerCommand::Purchases(paging) => purchases::list(client, &paging).await,

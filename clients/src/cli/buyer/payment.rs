@@ -1,17 +1,14 @@
 //! The arguments of `buyer buy`, and the prompts for the card.
 
 use agora_catalog::typed;
-use agora_proto::system::Sequence;
 use clap::Args;
 
 use super::address::AddressArguments;
+use super::retry_key;
 use crate::Cents;
 use crate::cli::failure::CliError;
 use crate::cli::prompt::{ask_line, secret, until_valid};
-use crate::model::Card;
-
-/// Separates the unique part of a purchase's idempotency key from the expected total.
-const TOTAL_SEPARATOR: &str = "-for-";
+use crate::model::{Card, Expected};
 
 /// Missing card details are prompted for, which keeps them out of the shell's history.
 #[derive(Args)]
@@ -30,7 +27,10 @@ pub(in crate::cli) struct PaymentArguments {
     security_code: Option<String>,
     /// Buy only if the total is this amount [default: the total shown before the card prompt]
     #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
-    pub(super) expected_total: Option<Cents>,
+    expected_total: Option<Cents>,
+    /// The cart that was shown before the card prompt.
+    #[arg(skip)]
+    pub(super) shown: Expected,
     #[command(flatten)]
     pub(super) ship_to: AddressArguments,
     /// A retry may name a card that has expired since.
@@ -69,18 +69,15 @@ impl PaymentArguments {
         })
     }
 
-    /// A retry shows no cart but must expect the same total, so the total travels in the key.
-    pub(super) fn key_suffix(&self) -> String {
-        self.expected_total.map(|total| format!("{TOTAL_SEPARATOR}{total}")).unwrap_or_default()
+    pub(super) fn expected(&self) -> Expected {
+        Expected { total: self.expected_total.or(self.shown.total), ..self.shown.clone() }
     }
 
-    /// Restores the expected total from a key that this CLI generated.
-    pub(super) fn restore_from_key(&mut self, key: &str) {
-        self.is_retry = true;
-        let is_ours =
-            |key: &str| Sequence::of_key(key.as_bytes()).is_some() || uuid::Uuid::try_parse(key).is_ok();
-        let parts = key.split_once(TOTAL_SEPARATOR).filter(|(unique, _)| is_ours(unique));
-        self.expected_total = self.expected_total.or_else(|| parts?.1.parse().ok());
+    /// Restores the cart that the first call showed, and returns the key to send.
+    pub(super) fn restore_from_key<'a>(&mut self, key: &'a str) -> Result<&'a str, CliError> {
+        let (sent, shown) = retry_key::read(key)?;
+        (self.shown, self.is_retry) = (shown, true);
+        Ok(sent)
     }
 
     pub(super) fn card(self) -> Result<Card, CliError> {

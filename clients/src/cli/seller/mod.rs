@@ -57,6 +57,8 @@ pub(super) enum SellerCommand {
         #[command(flatten)]
         paging: Paging,
     },
+    /// Show one sale, with its address
+    Sale(LineArguments),
     /// Print your order events as JSON lines, oldest first
     ///
     /// The types are sale.paid, sale.shipped, sale.cancelled and sale.refunded. Events are kept for 30 days. With
@@ -69,6 +71,14 @@ pub(super) enum SellerCommand {
         /// A note for the buyer, such as the carrier and the parcel's number
         #[arg(long, value_name = "TEXT")]
         tracking: Option<String>,
+    },
+    /// Correct the tracking note of a shipped line
+    Correct {
+        #[command(flatten)]
+        line: LineArguments,
+        /// The new note; "" removes it
+        #[arg(long, value_name = "TEXT")]
+        tracking: String,
     },
     /// Pay back a paid or shipped line of a purchase
     Refund {
@@ -144,10 +154,10 @@ impl Program for Seller {
     };
 
     fn is_write(command: &SellerCommand) -> bool {
-        use SellerCommand::{Categories, Events, Item, Items, Rating, Sales};
+        use SellerCommand::{Categories, Events, Item, Items, Rating, Sale, Sales};
         !matches!(
             command,
-            Items { .. } | Item { .. } | Sales { .. } | Events(_) | Categories(_) | Rating { .. }
+            Items { .. } | Item { .. } | Sale(_) | Sales { .. } | Events(_) | Categories(_) | Rating { .. }
         )
     }
 
@@ -183,6 +193,10 @@ impl Program for Seller {
             SellerCommand::Events(events) => events.run(client).await,
             SellerCommand::Import(import) => import.run(client).await,
             SellerCommand::Sales { status, paging } => sales::list(client, status, &paging).await,
+            SellerCommand::Sale(line) => sales::show(&client.sale(&line.purchase_id, line.item_id).await?),
+            SellerCommand::Correct { line, tracking } => {
+                sales::show(&client.correct_tracking(&line.purchase_id, line.item_id, &tracking).await?)
+            }
             SellerCommand::Ship { line, tracking } => {
                 line.changed(client.ship(&line.purchase_id, line.item_id, tracking.as_deref()).await?)
             }

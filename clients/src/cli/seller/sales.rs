@@ -1,4 +1,4 @@
-//! `seller sales`.
+//! `seller sales` and `seller sale`.
 
 use serde_json::json;
 
@@ -31,6 +31,10 @@ pub(super) async fn list(
         }
     };
     Output::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
+}
+
+pub(super) fn show(sale: &DetailedSale) -> Result<Output, CliError> {
+    Output::new(order(std::slice::from_ref(sale)), sale)
 }
 
 /// The lines of one purchase. Its id stays outside the table, where a narrow terminal would split it.
