@@ -170,6 +170,40 @@ test("a changed price needs consent, and an expired session keeps the cart and t
   await see(page, "You paid $60.00");
 });
 
+test("an item that another tab swapped for one of the same price is shown before it is paid for", async (t) => {
+  const { page, seller, purchases } = await atCheckout(t);
+  const [other, tab] = await Promise.all([offer(seller, "Lantern"), page.context().newPage()]);
+  await tab.goto(new URL("#/cart", page.url()).href);
+  await press(tab, "Remove Lamp");
+  await see(tab, "Your cart is empty");
+  await tab.goto(new URL(`#/item?id=${other}`, page.url()).href);
+  await enter(tab, { Quantity: "2" });
+  await see(tab, "2 units");
+  await pay(page);
+  await see(page, "Your cart changed");
+  await see(page, "2 × Lantern");
+  assert.deepEqual(await purchases(), []);
+  await press(page, "Pay $49.80");
+  await see(page, "You paid $49.80");
+  assert.equal((await purchases())[0].lines[0].item_id, other);
+});
+
+test("a second device can't pay for a cart while the first does, or after it", async (t) => {
+  const checkout = await atCheckout(t);
+  const phone = await openPage(t, browser, `${shop.urls.buyer[1]}/#/checkout`);
+  await signIn(phone, checkout.buyer);
+  await see(phone, "Pay $49.80");
+  await duringPayment(checkout, async () => {
+    await pay(phone);
+    await see(phone, "on another device");
+  });
+  await see(checkout.page, "You paid $49.80");
+  await pay(phone);
+  await see(phone, "Your cart is empty");
+  await see(phone, "Check your orders");
+  await assertBoughtOnce(checkout);
+});
+
 test("over TLS, the page leaves a frozen frontend, and explains a declined card", async (t) => {
   const strict = await startShop({ tls: true, approvalRate: 0 });
   t.after(strict.stop);

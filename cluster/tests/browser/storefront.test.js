@@ -129,6 +129,9 @@ test("a Shopify export is imported, browsed without a login, bought, shipped, ca
   await see(page, "Cancelled");
   await see(desk, "Nothing to ship");
   await follow(desk, "All");
+  await desk.getByRole("button", { name: /^Edit tracking .*Small/ }).click();
+  await enter(desk, { Tracking: "<s>Post</s> 24" });
+  await see(desk, "Tracking: <s>Post</s> 24");
   await desk.getByRole("button", { name: /^Refund .*Small/ }).click();
   await desk.getByLabel("Put 2 units back on sale").check();
   await press(desk, "Refund $118.00");

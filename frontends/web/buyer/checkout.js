@@ -9,14 +9,21 @@ import { expiry } from "../ui/typed.js";
 import { addressFields, readAddress } from "./address.js";
 import { emptyCart } from "./cart.js";
 import { totalRow } from "./parts.js";
-import { abandonPayment, pay, pendingPayment, recoverPayment } from "./payment.js";
+import { abandonPayment, isFor, pay, pendingPayment, recoverPayment, shownOf } from "./payment.js";
 import { syncCart } from "./saved-cart.js";
 
 const INTERRUPTED =
   "Your last payment was interrupted. Enter the same address and card to finish it; you will not be charged twice.";
 const OTHER_CART =
-  "An interrupted payment was for another total. Enter the same address and card to finish it, or start a new payment.";
+  "An interrupted payment was for another cart or total. Enter the same address and card to finish it, or start a new payment.";
 const RECOVERED = "Your interrupted payment went through. Check your orders before you pay for this cart.";
+
+/** Why the buyer is asked again, by the API's code. @type {Record<string, string>} */
+const CHANGES = {
+  cart_changed: "your cart changed after this page showed it. Nothing was charged. Check it, and pay again",
+  saved_cart_conflict:
+    "this cart was changed or paid for in another tab or on another device. Nothing was charged here. Check your orders before you pay again",
+};
 
 /** @param {Purchase} purchase */
 const showReceipt = (purchase) => go("orders", { placed: purchase.purchase_id });
@@ -37,18 +44,20 @@ export async function checkout() {
 /** @param {Cart} cart */
 function payment(cart) {
   const pending = pendingPayment().get();
-  let total = pending?.total ?? cart.total;
-  const isOtherCart = total !== cart.total;
+  /** @type {import("./payment.js").Shown} */
+  let shown = pending ?? shownOf(cart);
+  const isOtherCart = !isFor(shown, cart);
   const notice = alertBox(isOtherCart ? OTHER_CART : pending ? INTERRUPTED : "");
   const order = box("", summary(cart));
-  const payButton = submit(`Pay ${money(total)}`);
+  const payButton = submit(`Pay ${money(shown.total)}`);
   const discard = button("Start a new payment", startOver, { hidden: !isOtherCart });
 
   async function showCurrentCart() {
     const current = (await syncCart()).cart;
-    total = current.total;
-    order.replaceChildren(summary(current));
-    payButton.textContent = `Pay ${money(total)}`;
+    shown = shownOf(current);
+    order.replaceChildren(current.lines.length ? summary(current) : emptyCart());
+    payButton.textContent = `Pay ${money(shown.total)}`;
+    payButton.hidden = !current.lines.length;
   }
 
   async function startOver() {
@@ -71,15 +80,18 @@ function payment(cart) {
         "an interrupted payment used another card or address. Enter those exactly as before, or start a new payment";
       throw new Problem({ code, detail });
     }
-    if (code !== "price_changed") throw error;
-    const before = total;
+    if (code !== "price_changed" && !CHANGES[code]) throw error;
+    const before = shown.total;
+    discard.hidden = true;
     await showCurrentCart();
-    const detail = `the price changed from ${money(before)} to ${money(total)}. Nothing was charged. Pay again to accept the new total`;
+    const newPrice = `the price changed from ${money(before)} to ${money(shown.total)}. Nothing was charged. Pay again to accept the new total`;
+    // An empty cart was most likely bought in another tab.
+    const detail = CHANGES[shown.lines?.length ? code : "saved_cart_conflict"] ?? newPrice;
     throw new Problem({ code, detail });
   }
 
   const details = form(
-    (values) => pay(readCard(values), readAddress(values), total).then(showReceipt, rejected),
+    (values) => pay(readCard(values), readAddress(values), shown).then(showReceipt, rejected),
     h("h2", {}, "Delivery address"),
     ...addressFields(),
     h("h2", { className: "section" }, "Payment"),

@@ -1,7 +1,12 @@
 // Pays at most once. The idempotency key is stored before the request leaves, and reused until the outcome is
 // known, across reloads, tabs and logins. The card and the address are never stored.
 
-/** @import {Address, Purchase} from "../api/types.js" */
+/**
+ * @import {Address, Cart, Purchase} from "../api/types.js"
+ * @typedef {{item_id: string, quantity: number}} Units
+ * @typedef {{total: string, lines?: Units[], saved_version?: number}} Shown what the buyer agrees to pay for. A payment
+ *   that an earlier release's page stored has only the total.
+ */
 import { call, list, newKey } from "../api/client.js";
 import { codeOf, Problem } from "../api/problem.js";
 import { Stored, session } from "../api/storage.js";
@@ -9,23 +14,38 @@ import { Stored, session } from "../api/storage.js";
 /** By then the page's retries have ended, and a finisher has completed or voided what they began. */
 const SETTLED_AFTER_MS = 90_000;
 
-/** @returns {Stored<{key: string, total: string, previousId?: string, sentAt?: number}>} */
+/** @returns {Stored<Shown & {key: string, previousId?: string, sentAt?: number}>} */
 export const pendingPayment = () => new Stored(`payment:${session.get()?.id}`);
 
 /** @type {(limit: number) => Promise<Purchase[]>} */
 const latest = async (limit) => (await list("purchases", { limit: String(limit) })).entries;
 
-/** @type {(card: object, ship_to: Address, total: string) => Promise<Purchase>} */
-export async function pay(card, ship_to, total) {
+/** @type {(cart: Cart) => Shown} */
+export const shownOf = ({ total, lines, saved_version }) => ({
+  total,
+  lines: lines.map(({ item_id, quantity }) => ({ item_id, quantity })),
+  saved_version,
+});
+
+/** @param {Units[]} lines in the API's order, which is by item */
+const spell = (lines) => lines.map(({ item_id, quantity }) => `${quantity} of ${item_id}`).join();
+
+/** @type {(shown: Shown, order: Cart | Purchase) => boolean} */
+export const isFor = ({ total, lines }, order) =>
+  total === order.total && (!lines || spell(lines) === spell(order.lines));
+
+/** @type {(card: object, ship_to: Address, shown: Shown) => Promise<Purchase>} */
+export async function pay(card, ship_to, { total, lines, saved_version }) {
   const stored = pendingPayment();
   const before = stored.get();
   const previousId = before ? undefined : (await latest(1))[0]?.purchase_id;
   // Another tab may have begun meanwhile.
   const earlier = before ?? stored.get();
-  const payment = earlier ?? { key: newKey(), total, previousId };
+  const payment = earlier ?? { key: newKey(), total, lines, saved_version, previousId };
   stored.set({ ...payment, sentAt: Date.now() });
   try {
-    const purchase = await call("POST", "/purchases", { card, ship_to, expected_total: total }, payment.key);
+    const expected = { expected_total: total, expected_lines: lines, expected_saved_version: saved_version };
+    const purchase = await call("POST", "/purchases", { card, ship_to, ...expected }, payment.key);
     stored.clear();
     return purchase;
   } catch (error) {
@@ -48,7 +68,7 @@ export async function recoverPayment() {
   if (!payment) return undefined;
   for (const purchase of await latest(100)) {
     if (purchase.purchase_id === payment.previousId) break;
-    if (purchase.total === payment.total) {
+    if (isFor(payment, purchase)) {
       stored.clear();
       return purchase;
     }

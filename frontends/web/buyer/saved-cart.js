@@ -113,6 +113,12 @@ async function pull() {
 }
 
 /**
+ * Gives the cart the version of the saved cart that it was last merged with or saved as. A payment expects that one.
+ * @type {(cart: Cart) => Cart}
+ */
+const inStep = (cart) => ({ ...cart, saved_version: state().version ?? cart.saved_version });
+
+/**
  * Saves unsaved changes. A failure is returned, since the changes are made and must not be repeated.
  * @param {Cart} cart
  * @returns {Promise<{cart: Cart, saveError?: unknown}>}
@@ -123,13 +129,14 @@ async function push(cart) {
       if (round) cart = await pull();
       observer.changed(cart);
       const { owner, version, base } = state();
-      if (!base) return { cart };
+      if (!base) return { cart: inStep(cart) };
       // Without a version, the server expects the one that the session saw last.
       const saved = await call("PUT", "/saved-cart", { expected_version: version }, newKey());
       stored.set({ owner, version: saved.saved_version });
-      return { cart };
+      return { cart: inStep(cart) };
     } catch (saveError) {
-      if (codeOf(saveError) !== "saved_cart_conflict" || round === ROUNDS_MAX) return { cart, saveError };
+      if (codeOf(saveError) !== "saved_cart_conflict" || round === ROUNDS_MAX)
+        return { cart: inStep(cart), saveError };
     }
   }
 }

@@ -102,6 +102,7 @@ function row(sale) {
     box(
       "row tight",
       status === "paid" && action("Ship", ship, "primary"),
+      status === "shipped" && action("Edit tracking", correct),
       (status === "paid" || status === "shipped") && action("Refund", refund),
     ),
     h("strong", { className: "number" }, money(price, quantity)),
@@ -124,6 +125,14 @@ function ship(sale) {
       { tracking: tracking.trim() || undefined },
       `Shipped ${nameOf(sale)}.`,
     ),
+  );
+}
+
+/** @param {Sale} sale */
+function correct(sale) {
+  const fields = [field("Tracking", "tracking", { required: false, value: sale.tracking ?? "" })];
+  ask(`Tracking of ${nameOf(sale)}`, "Save", fields, ({ tracking }) =>
+    changeLine(pathOf(sale), { tracking: tracking.trim() }, "Saved the tracking.", "PATCH"),
   );
 }
 

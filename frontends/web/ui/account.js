@@ -65,6 +65,7 @@ function accountForm(mode, heading, reason, done) {
     isNew
       ? h("p", {}, "Have an account? ", h("a", { href: "#/", onclick }, "Sign in"))
       : h("p", {}, "New here? ", h("a", { href: "#/join", onclick }, "Create an account")),
+    !isNew && hint("Forgot your password? Ask whoever runs this shop to reset it."),
   );
   return element;
 }

@@ -31,12 +31,12 @@ export function shipTo({ name, street, postal_code, city, region, country, conta
 }
 
 /**
- * Cancels, ships or refunds a line. Resolves with `confirmation`, or with why the line no longer allows it.
- * @type {(path: string, content: object, confirmation: string) => Promise<string>}
+ * Cancels, ships, corrects or refunds a line. Resolves with `confirmation`, or with why the line no longer allows it.
+ * @type {(path: string, content: object, confirmation: string, method?: "POST" | "PATCH") => Promise<string>}
  */
-export async function changeLine(path, content, confirmation) {
+export async function changeLine(path, content, confirmation, method = "POST") {
   try {
-    await call("POST", path, content);
+    await call(method, path, content);
     return confirmation;
   } catch (error) {
     if (codeOf(error) !== "status_conflict") throw error;
