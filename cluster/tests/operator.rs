@@ -111,6 +111,39 @@ async fn a_disabled_account_is_locked_out_until_it_is_enabled() {
     assert_eq!(seller.items(&Default::default()).await.unwrap().items, []);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_password_replaces_the_old_one_and_ends_the_sessions() {
+    let home = tempfile::tempdir().unwrap();
+    let mut file = small_cluster_of(1, 1, &home.path().join("data"));
+    file.accounts.min_password_length = 4;
+    let _launcher = Launcher::up(&write(&file, home.path()));
+    until_version(&file, agora_machine::CLUSTER_VERSION);
+    let seller: agora_clients::SellerClient = sign_up(&file.seller, "bert").await;
+    let reset = |role: &str, password: &str| {
+        let mut command = Command::new(PROGRAM);
+        command
+            .args(["reset-password", role, "Bert", "--data"])
+            .arg(&file.data)
+            .env("AGORA_NEW_PASSWORD", password);
+        let output = command.output().unwrap();
+        (output.status.success(), text(&output.stderr))
+    };
+    for (role, password, cause) in [
+        ("buyer", "long enough", "no open account"),
+        ("seller", "abc", "4 to 128 characters"),
+        ("seller", &"x".repeat(129), "4 to 128 characters"),
+        ("seller", "tab\tinside", "control characters"),
+    ] {
+        let (is_done, said) = reset(role, password);
+        assert!(!is_done && said.contains(cause), "{said}");
+    }
+    seller.rating().await.unwrap();
+    assert_eq!(reset("seller", "cafe\u{301} au lait"), (true, String::new()));
+    assert_eq!(seller.rating().await.unwrap_err().code(), Some("invalid_session"));
+    assert_eq!(seller.login("bert", PASSWORD).await.unwrap_err().code(), Some("bad_credentials"));
+    seller.login("bert", "café au lait").await.unwrap();
+}
+
 #[test]
 fn verify_fails_if_one_of_three_nodes_has_corrupt_history() {
     let home = tempfile::tempdir().unwrap();

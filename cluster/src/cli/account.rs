@@ -1,16 +1,20 @@
-//! Who may log in: `disable-account`, `enable-account` and `rotate-jwt-key`.
+//! Who may log in: `reset-password`, `disable-account`, `enable-account` and `rotate-jwt-key`.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::out;
-use agora_db_client::internal::{Customer, Product, rotate_signing_key, set_disabled, signing_keys};
+use agora_db_client::internal::{
+    Customer, Product, reset_password, rotate_signing_key, set_disabled, signing_keys,
+};
 use agora_process::Role;
-use agora_proto::common;
+use agora_proto::credential::prepare_password;
 use agora_proto::internal::parse_time;
-use agora_proto::v1::customer::{self, SetDisabled, SigningKey};
+use agora_proto::limits::PASSWORD_CHARS;
+use agora_proto::v1::customer::{self, ResetPassword, SetDisabled, SigningKey};
 use agora_proto::v1::product::response::Body;
 use agora_proto::v1::product::{self, WithdrawItems};
+use agora_proto::{common, message};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use ring::rand::SystemRandom;
@@ -63,10 +67,38 @@ pub async fn enable(account: AccountArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+pub async fn reset(account: AccountArgs) -> anyhow::Result<ExitCode> {
+    let file = account.source.cluster_file().await?;
+    let password = tokio::task::spawn_blocking(agora_clients::cli::new_password).await??;
+    check_password(&password, file.accounts.min_password_length)?;
+    let password_hash = agora_frontends::internal::hash_password(&password)?;
+    let reset = message!(ResetPassword { role: account.role(), username: account.username, password_hash });
+    let (key, deadline) = (rand::random::<[u8; 16]>(), Instant::now() + account.source.timeout);
+    let found = reset_password(&connect::<Customer>(&file, Role::Customer)?, reset, &key, deadline).await?;
+    let customer::Account { username, user_id, .. } = found.map_err(|refusal| anyhow!(refusal.detail))?;
+    out::line(&format!("Reset the password of {username:?} (id {user_id}), and ended its sessions."));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The frontends' rules. Nobody could log in with a password that is too long, or has a control character.
+fn check_password(password: &str, min: usize) -> anyhow::Result<()> {
+    let max = *PASSWORD_CHARS.end();
+    let fits = prepare_password(password).chars().count() >= min && password.chars().count() <= max;
+    ensure!(fits, "the new password must have {min} to {max} characters; nothing was changed");
+    ensure!(
+        !password.contains(char::is_control),
+        "the new password must not contain control characters; nothing was changed"
+    );
+    Ok(())
+}
+
 impl AccountArgs {
+    fn role(&self) -> i32 {
+        i32::from(if self.role == UserRole::Buyer { common::Role::Buyer } else { common::Role::Seller })
+    }
+
     fn enabling(&self) -> SetDisabled {
-        let role = if self.role == UserRole::Buyer { common::Role::Buyer } else { common::Role::Seller };
-        SetDisabled { role: role.into(), username: self.username.clone(), disabled: false }
+        SetDisabled { role: self.role(), username: self.username.clone(), disabled: false }
     }
 
     async fn send(&self, change: SetDisabled) -> anyhow::Result<customer::Account> {

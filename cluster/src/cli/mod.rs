@@ -124,6 +124,10 @@ enum Command {
     Audit(books::AuditArgs),
     /// Write the running cluster's items, accounts, purchases, charges or refunds to standard output.
     Export(books::ExportArgs),
+    /// Give an account a new password, and end its sessions.
+    ///
+    /// It asks for the password, or takes it from AGORA_NEW_PASSWORD or from a line of standard input.
+    ResetPassword(account::AccountArgs),
     /// End an account's sessions and refuse its logins.
     DisableAccount(account::DisableArgs),
     /// Let a disabled account log in again.
@@ -333,6 +337,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Recover(args) => recover::recover(args).await,
         Command::Backup(args) => backup::backup(args).await,
         Command::Restore(args) => restore::restore(args).await,
+        Command::ResetPassword(args) => account::reset(args).await,
         Command::DisableAccount(args) => account::disable(args).await,
         Command::EnableAccount(args) => account::enable(args).await,
         Command::RotateJwtKey(args) => account::rotate(args).await,
