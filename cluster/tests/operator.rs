@@ -1,7 +1,8 @@
 //! What an operator sees when things go wrong.
 
 use std::fs::File;
-use std::process::Command;
+use std::io::Read;
+use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -197,4 +198,14 @@ fn a_launcher_whose_output_is_a_full_pipe_answers_and_stops() {
     until_health(home, "--data data", 0, &[]);
     kill(Pid::from_raw(up.0.id() as i32), Signal::SIGTERM).unwrap();
     until("it exits", || up.0.try_wait().unwrap().is_some());
+}
+
+#[test]
+fn following_quiet_logs_ends_with_the_reader() {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(home.path().join("data/logs")).unwrap();
+    std::fs::write(home.path().join("data/logs/buyer-1.log"), "serving\n").unwrap();
+    let mut follower = Background(command_in(home.path(), "logs -f").stdout(Stdio::piped()).spawn().unwrap());
+    follower.0.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    assert!(until_some("it ends", || follower.0.try_wait().unwrap()).success());
 }

@@ -13,6 +13,7 @@ mod output;
 mod paging;
 mod program;
 mod prompt;
+mod reader;
 mod report;
 mod run;
 mod seller;
@@ -24,6 +25,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::{Buyer, Seller};
+#[doc(hidden)]
+pub use reader::reader_gone;
 
 /// Runs the `buyer` CLI. The first argument is the program name.
 pub fn buyer_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {

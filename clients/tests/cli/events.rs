@@ -1,7 +1,10 @@
 //! `seller events`: its lines, its cursor file, and how it ends.
 
 use std::fs;
+use std::io::BufRead;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -77,6 +80,33 @@ async fn a_closed_pipe_does_not_advance_the_cursor() {
     let mut command = home.command("seller", &server.url(), &["events", "--follow", "--cursor-file", &file]);
     assert_eq!(command.stdout(writer).spawn().unwrap().wait().await.unwrap().code(), Some(0));
     assert_eq!(fs::read_to_string(&file).unwrap(), "c0\n");
+}
+
+#[tokio::test]
+async fn a_follower_ends_with_its_reader_before_the_next_event() {
+    let (pipe, socket) = (std::io::pipe().unwrap(), UnixStream::pair().unwrap());
+    let ends: [(OwnedFd, OwnedFd); 2] = [(pipe.0.into(), pipe.1.into()), (socket.0.into(), socket.1.into())];
+    for (reader, writer) in ends {
+        let (home, file) = home_and_cursor_file();
+        let server = Server::playing([page(&[event(1)], "c1"), Step::Hang]).await;
+        let args = ["events", "--follow", "--cursor-file", &file];
+        let mut follower = home.command("seller", &server.url(), &args).stdout(writer).spawn().unwrap();
+        let head = move || std::io::BufReader::new(fs::File::from(reader)).lines().next().unwrap().unwrap();
+        assert_eq!(lines(&tokio::task::spawn_blocking(head).await.unwrap()), [event(1)]);
+        let ended = tokio::time::timeout(Duration::from_secs(90), follower.wait()).await.expect("it runs on");
+        assert_eq!((ended.unwrap().code(), &*fs::read_to_string(&file).unwrap()), (Some(0), "c1\n"));
+    }
+}
+
+#[tokio::test]
+async fn a_follower_that_writes_to_a_file_goes_on() {
+    let (home, file) = home_and_cursor_file();
+    let server = Server::playing([page(&[], "c0"), page(&[event(1)], "c1"), Step::Hang]).await;
+    let output = home.directory.path().join("events");
+    let mut command = home.command("seller", &server.url(), &["events", "--follow", "--cursor-file", &file]);
+    let _follower = command.stdout(fs::File::create(&output).unwrap()).spawn().unwrap();
+    until_saved(&file, "c1\n").await;
+    assert_eq!(lines(&fs::read_to_string(output).unwrap()), [event(1)]);
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use agora_admin::{Alias, Checksums};
+use agora_clients::cli::reader_gone;
 use anyhow::{Context, ensure};
 use clap::Args;
 
@@ -57,7 +58,9 @@ pub async fn logs(args: LogsArgs) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         limit = usize::MAX;
-        tokio::time::sleep(POLL_INTERVAL).await;
+        if tokio::time::timeout(POLL_INTERVAL, reader_gone()).await.is_ok() {
+            return Ok(ExitCode::SUCCESS);
+        }
     }
 }
 

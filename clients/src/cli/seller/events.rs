@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use super::cursor_file::{CursorFile, is_cursor};
 use crate::cli::failure::CliError;
 use crate::cli::output::{Output, note};
+use crate::cli::reader::reader_gone;
 use crate::cli::table::printable;
 use crate::events::PAGE_EVENTS_MAX;
 use crate::model::{Event, EventPage, EventStart};
@@ -70,7 +71,12 @@ impl EventsArguments {
         let mut stream = client.follow_events(start);
         let mut is_down = false;
         loop {
-            match stream.poll().await {
+            // Only the poll is abandoned, so a line that was written has its cursor saved.
+            let polled = tokio::select! {
+                polled = stream.poll() => polled,
+                () = reader_gone() => return Ok(()),
+            };
+            match polled {
                 Ok(page) => {
                     if std::mem::take(&mut is_down) && !self.is_json {
                         note("following again; no event was missed");
