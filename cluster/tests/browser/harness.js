@@ -50,7 +50,7 @@ export async function freePorts(count) {
   return ports;
 }
 
-export function launchBrowser() {
+export function browserOptions() {
   const candidates = ["chromium", "chromium-browser", "google-chrome"].flatMap((name) =>
     process.env.PATH.split(delimiter).map((directory) => join(directory, name)),
   );
@@ -59,8 +59,10 @@ export function launchBrowser() {
   // Items may name pictures on any host, and the tests' clusters are all on loopback.
   const offline = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost";
   const args = ["--disable-gpu", "--disable-quic", "--no-proxy-server", offline];
-  return chromium.launch({ executablePath, args });
+  return { executablePath, args };
 }
+
+export const launchBrowser = () => chromium.launch(browserOptions());
 
 /** A page in a context of its own. An uncaught exception or a CSP violation in it fails the test `t`. */
 export async function openPage(t, browser, url, options = {}) {

@@ -12,8 +12,15 @@ import { AGORA, eventually, freePorts, startAgora, TIMEOUT_MS } from "./harness.
 
 export const PASSWORD = "correct horse";
 const NAMES = ["customer-1", "product-1", "buyer-1", "buyer-2", "seller-1", "financial"];
+/** The longest that a frontend may wait for the databases. */
+const PATIENT_MS = 10_000;
 
-export async function startShop({ tls = false, approvalRate = 1, isPublic = false } = {}) {
+export async function startShop({
+  tls = false,
+  approvalRate = 1,
+  isPublic = false,
+  answerWithinMs = PATIENT_MS,
+} = {}) {
   const directory = await mkdtemp(join(tmpdir(), "agora-shop-"));
   const [config, data] = ["cluster.toml", "data"].map((name) => join(directory, name));
   const agora = (...args) => promisify(execFile)(AGORA, [...args, "--data", data]);
@@ -25,8 +32,7 @@ export async function startShop({ tls = false, approvalRate = 1, isPublic = fals
         : `[[${name.split("-")[0]}]]`;
     return `${table}\nname = "${name}"\naddress = "127.0.0.1:${ports[at]}"`;
   });
-  // The longest that a frontend may wait for the databases.
-  tables.push("[admission]\nanswer_within_ms = 10000");
+  tables.push(`[admission]\nanswer_within_ms = ${answerWithinMs}`);
   if (tls)
     tables.push((await agora("init", "--tls", join(directory, "tls"))).stdout.match(/\[tls]\n(.+\n)+/)[0]);
   if (isPublic) tables.push((await agora("init", "--shop")).stdout.match(/\[shop]\n(.+\n)+/)[0]);
@@ -58,5 +64,5 @@ export async function startShop({ tls = false, approvalRate = 1, isPublic = fals
     await launcher.stop();
     await rm(directory, { recursive: true });
   }
-  return { urls, agora, user, stop };
+  return { urls, config, agora, user, stop };
 }

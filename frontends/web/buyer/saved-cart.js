@@ -10,7 +10,7 @@
  */
 import { call, newKey } from "../api/client.js";
 import { codeOf } from "../api/problem.js";
-import { Stored, session } from "../api/storage.js";
+import { isShared, Stored, session } from "../api/storage.js";
 
 const ROUNDS_MAX = 5;
 const UNAVAILABLE = ["insufficient_stock", "item_not_found", "cart_full"];
@@ -48,7 +48,7 @@ let queue = Promise.resolve();
  */
 function exclusively(task) {
   const result = queue.then(async () =>
-    navigator.locks ? navigator.locks.request(stored.key, task) : task(),
+    isShared && navigator.locks ? navigator.locks.request(stored.key, task) : task(),
   );
   queue = result.catch(() => {});
   return result;
