@@ -137,6 +137,11 @@ impl Call {
         self.request.send().await.unwrap_or_else(|error| panic!("{}: {error:?}", self.what))
     }
 
+    /// As [`Call::open`], but `None` if the frontend died first.
+    pub async fn try_open(self) -> Option<reqwest::Response> {
+        self.request.send().await.ok()
+    }
+
     /// None if there was no answer: the frontend died.
     pub async fn attempt(self) -> Option<Answer> {
         self.try_send().await.ok()

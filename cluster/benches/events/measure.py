@@ -71,6 +71,10 @@ class Connection:
         status, _ = await self.send("GET", "/events?cursor=now", accept="text/event-stream")
         if status != 200:
             sys.exit(f"a listener got {status}")
+        # A stream that was refused has only a comment.
+        first = await self.reader.readuntil(b": ")
+        if not first.endswith(b"id: "):
+            sys.exit(f"a listener got {await self.reader.readline()!r}")
 
     async def next_event_at(self) -> float:
         await self.reader.readuntil(b"event: sale.paid")

@@ -1,6 +1,8 @@
 //! `GET /events`: a seller's order events, as a page, a long poll or server-sent events.
 
+mod delivery;
 mod page;
+mod sse;
 mod wait;
 
 use std::time::Duration;
@@ -10,9 +12,10 @@ use agora_proto::message;
 use agora_proto::v1::customer::list_events::Start;
 use agora_proto::v1::customer::{Empty, EventCursor};
 use axum::Json;
-use axum::http::{HeaderMap, header};
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::app::Context;
 use crate::auth::token::{Token, credential};
@@ -20,8 +23,9 @@ use crate::feed;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::query::{self, RawQuery};
+pub use delivery::EventDelivery;
 use page::EventPage;
-use wait::{EVENT_STREAM, Follower};
+use wait::Follower;
 
 const WAIT_MAX_S: u32 = EVENT_WAIT_MAX.as_secs() as u32;
 
@@ -39,7 +43,8 @@ struct EventsQuery {
 /// Read your order events, oldest first.
 ///
 /// Each line that you sell has a `sale.paid`, and one event for each later status. Events are kept for 30 days. With
-/// `Accept: text/event-stream` they come as server-sent events, and `Last-Event-ID` overrides `cursor`.
+/// `Accept: text/event-stream` they come as server-sent events, and `Last-Event-ID` overrides `cursor`. A stream from
+/// `cursor=now` starts with a `feed.start` message. In place of a 429 or a 503, a stream ends at once.
 #[utoipa::path(get, path = "/v1/events", tag = "sales", security(("session" = [])), params(
     ("cursor" = Option<String>, Query, pattern = "^(now|[0-9a-f]{48})$",
         description = "A `next_cursor`, an event's `id`, or `now` for the end. If omitted, the oldest event comes first."),
@@ -56,9 +61,10 @@ pub async fn list_events(
     headers: HeaderMap,
     query: RawQuery,
 ) -> Result<Response, Problem> {
+    let began = Instant::now();
     let (caller, EventsQuery { cursor, limit, wait }) =
         context.caller(token, async { query.parse() }).await?;
-    let (seller, token, is_stream) = (caller.user.id, caller.token, accepts_stream(&headers));
+    let (seller, token, is_stream) = (caller.user.id, caller.token, sse::is_accepted(&headers));
     let cursor = last_event_id(&headers).filter(|_| is_stream).or(cursor);
     let start = match cursor.map(|text| start(seller, &text)).transpose() {
         Ok(start) => start,
@@ -75,15 +81,8 @@ pub async fn list_events(
     Ok(if is_stream {
         follower.stream(credential(&headers)?.to_owned(), start)
     } else {
-        follower.long_poll(Duration::from_secs(wait))
+        follower.long_poll(began + Duration::from_secs(wait))
     })
-}
-
-fn accepts_stream(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(header::ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
-    values
-        .flat_map(|value| value.split([',', ';']))
-        .any(|kind| kind.trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
 fn last_event_id(headers: &HeaderMap) -> Option<String> {

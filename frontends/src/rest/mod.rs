@@ -47,6 +47,7 @@ mod sessions;
 mod types;
 
 pub use constraints::constrain;
+pub use events::EventDelivery;
 pub use openapi::describe;
 
 /// Builds a router and its OpenAPI paths from handlers annotated with `#[utoipa::path]`.

@@ -19,13 +19,14 @@ use tokio::runtime::Handle;
 
 use crate::app::App;
 use crate::connections::{Connections, HttpService, Timeouts};
+use crate::rest::EventDelivery;
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
 use crate::server::routes;
 use crate::{purchase, tcp, web, withdrawals};
 
 /// The idle timeout exceeds that of common clients, so that they close first. The request timeout exceeds
-/// every handler's deadline.
+/// every handler's deadline. A long poll may outlast it, because nothing is read from its connection meanwhile.
 const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
 /// How long graceful shutdown waits for requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
@@ -106,7 +107,7 @@ async fn serve(
     tracing::info!(name = arguments.name, address = %endpoint.address, "serving");
     let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());
     let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
-    let service = CrossOrigin::new(service, &cluster.http.cors_origins, origins.siblings());
+    let service = CrossOrigin::new(EventDelivery(service), &cluster.http.cors_origins, origins.siblings());
     let drained = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::server::text;
 use crate::api::{Api, User, category, lamp};
 use crate::cluster::{Cluster, Shape, shared};
-use crate::wait::HANG;
+use crate::wait::{HANG, eventually, until};
 
 /// The longest wait of a long poll. Unless a notice wakes it, the poll then ends without reading again.
 const WAIT: Duration = Duration::from_secs(30);
@@ -33,11 +33,15 @@ impl Shop {
     }
 }
 
-/// Starts a long poll, which has made its first read by the time that this returns.
-async fn poll(api: &Api, cursor: &str) -> impl Future<Output = Value> + use<> {
-    let response = api.call("GET", &format!("/events?cursor={cursor}&wait={}", WAIT.as_secs())).open().await;
-    assert_eq!(response.status(), 200);
-    async { timeout(HANG, response.json()).await.expect("it does not end").unwrap() }
+/// Starts a long poll from now at the first frontend, which nobody else may use. The poll has made its first read by
+/// the time that this returns.
+async fn poll(cluster: &Cluster, api: &Api) -> impl Future<Output = Value> + use<> {
+    let counter = r#"agora_frontend_requests_total{method="GET",route="/v1/events""#;
+    let before = metric(&cluster.sellers[0], counter).await;
+    let call = api.call("GET", &format!("/events?cursor=now&wait={}", WAIT.as_secs()));
+    let answer = tokio::spawn(call.send());
+    until("the poll waits", async || metric(&cluster.sellers[0], counter).await > before).await;
+    async { timeout(HANG, answer).await.expect("it does not end").unwrap().ok(200) }
 }
 
 struct Stream {
@@ -53,17 +57,29 @@ impl Stream {
         Stream { response, unread: String::new() }
     }
 
-    /// The next message that is no heartbeat. `None` at the end of the stream.
+    /// `None` at the end of the stream.
+    async fn line(&mut self) -> Option<String> {
+        loop {
+            if let Some((line, rest)) = self.unread.clone().split_once('\n') {
+                self.unread = rest.into();
+                return Some(line.to_owned());
+            }
+            self.unread += str::from_utf8(&self.response.chunk().await.unwrap()?).unwrap();
+        }
+    }
+
+    /// The next message, or comment that is no heartbeat. `None` at the end of the stream.
     async fn message(&mut self) -> Option<String> {
         let next = async {
+            let mut fields = Vec::new();
             loop {
-                while let Some((message, rest)) = self.unread.clone().split_once("\n\n") {
-                    self.unread = rest.into();
-                    if message != ":" {
-                        return Some(message.to_owned());
-                    }
+                match &*self.line().await? {
+                    ":" => {}
+                    "" if fields.is_empty() => panic!("a blank line dispatches an empty message"),
+                    "" => return Some(fields.join("\n")),
+                    comment if comment.starts_with(':') => return Some(comment.to_owned()),
+                    field => fields.push(field.to_owned()),
                 }
-                self.unread += str::from_utf8(&self.response.chunk().await.unwrap()?).unwrap();
             }
         };
         // Without a notice, a stream reads only when it refreshes its session, which is later than this.
@@ -143,11 +159,13 @@ async fn a_wrong_request_for_events_names_its_fault() {
 
 #[tokio::test]
 async fn a_stream_resumes_at_its_last_id_and_ends_with_its_session() {
-    let cluster = shared();
+    let cluster = Arc::new(Cluster::start(Shape::SMALL));
     let shop = Shop::open(&cluster).await;
     shop.order().await;
+    let start = shop.seller.api.get("/events").await.ok(200)["next_cursor"].clone();
     let mut stream = Stream::open(&shop.seller.api, "?cursor=now", "").await;
-    let start = stream.message().await.unwrap().strip_prefix("id: ").unwrap().to_owned();
+    assert_eq!(stream.event().await, json!({"id": start, "type": "feed.start"}));
+    assert_eq!(timeout(HANG, stream.line()).await.unwrap().unwrap(), ":", "a quiet stream has a heartbeat");
     let mut events = Vec::new();
     for _ in 0..3 {
         let purchase = shop.order().await;
@@ -155,10 +173,10 @@ async fn a_stream_resumes_at_its_last_id_and_ends_with_its_session() {
         assert_eq!(events.last().unwrap()["purchase_id"], purchase);
     }
     let elsewhere = shop.seller.log_in().await.api.at(&cluster.sellers[1]);
-    let mut resumed = Stream::open(&elsewhere, "?cursor=now&limit=1", &start).await;
+    let mut resumed = Stream::open(&elsewhere, "?cursor=now&limit=1", string(&start)).await;
     assert_eq!([resumed.event().await, resumed.event().await, resumed.event().await], events[..]);
 
-    let (asked, polled) = (Instant::now(), poll(&shop.seller.api, "now").await);
+    let (asked, polled) = (Instant::now(), poll(&cluster, &shop.seller.api).await);
     shop.seller.api.at(&cluster.sellers[1]).delete("/session").await.ok(204);
     assert_eq!([stream.message().await, stream.message().await], [Some(": invalid_session".into()), None]);
     assert_eq!(polled.await, json!({"events": [], "next_cursor": events[2]["id"]}));
@@ -180,7 +198,7 @@ async fn listeners_take_no_admission_slot_and_do_not_delay_a_shutdown() {
     let shop = Shop::open(&cluster).await;
     let mut polls = Vec::new();
     for _ in 0..50 {
-        polls.push(poll(&shop.seller.api, "now").await);
+        polls.push(poll(&cluster, &shop.seller.api).await);
     }
     assert_eq!(metric(&cluster.sellers[0], "agora_event_listeners").await, 50.0);
     shop.seller.api.get("/rating").await.ok(200);
@@ -189,11 +207,49 @@ async fn listeners_take_no_admission_slot_and_do_not_delay_a_shutdown() {
 
     let mut stream = Stream::open(&shop.seller.api, "", "").await;
     stream.event().await;
-    let polled = poll(&shop.seller.api, "now").await;
+    let polled = poll(&cluster, &shop.seller.api).await;
     cluster.terminate("seller-1");
     assert_eq!(polled.await["events"], json!([]));
     assert_eq!([stream.message().await, stream.message().await], [Some(": unavailable".into()), None]);
     assert!(cluster.ended("seller-1").success() && !cluster.logged("seller-1").contains("still in flight"));
+}
+
+#[tokio::test]
+async fn a_long_poll_has_no_status_until_it_has_its_page() {
+    let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
+    let seller = User::seller(&cluster).await;
+    let page = seller.api.get("/events?wait=1").await;
+    assert!(page.headers.contains_key("content-length"), "{page:?}");
+    let call = seller.api.call("GET", &format!("/events?wait={}", WAIT.as_secs()));
+    let head = tokio::spawn(call.try_open());
+    until("it waits", async || metric(&cluster.sellers[0], "agora_event_listeners").await == 1.0).await;
+    cluster.kill("seller-1");
+    // On a host that stalled for the whole wait, the page was there first.
+    assert!(head.await.unwrap().is_none_or(|response| response.content_length().is_some()));
+}
+
+#[tokio::test]
+async fn a_stream_over_the_rate_limit_ends_at_once_instead_of_being_refused() {
+    let admission = || Admission { client_requests_per_s: 1, ..Shape::patient() };
+    let cluster = Cluster::start(Shape { frontends: 1, admission, ..Shape::SMALL });
+    let api = Api::new(&cluster.sellers[0]).with_token(&uuid::Uuid::new_v4().to_string());
+    let limited = async |accept| {
+        let ask = || api.call("GET", "/events").header("Accept", accept).send();
+        eventually("it is limited", async || Some(ask().await).filter(|answer| answer.status != 401)).await
+    };
+    limited("application/json").await.problem(429, "rate_limited");
+    let stream = limited("text/event-stream").await;
+    assert_eq!(stream.headers["content-type"], "text/event-stream");
+    assert_eq!(stream.headers["retry-after"], "1");
+    assert_eq!((stream.status, stream.body), (200, json!(": rate_limited\n")));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_longest_wait_outlasts_the_timeouts_of_requests_and_connections() {
+    let (cluster, asked) = (shared(), Instant::now());
+    let page = User::seller(&cluster).await.api.get(&format!("/events?wait={}", WAIT.as_secs())).await;
+    assert!(page.ok(200)["events"] == json!([]) && asked.elapsed() >= WAIT);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Responses that wait for events.
 //!
 //! They wait in their bodies. The handler has returned by then, so a listener holds no admission slot, and is under no
-//! request deadline. The status is sent by then too, so a later error only ends the body: the client's next call
+//! request deadline. The status is decided by then too, so a later error only ends the body: the client's next call
 //! gets it. The connection asks for the next piece only when it has room, so a slow client buffers one page at most.
 
 use std::convert::Infallible;
@@ -16,17 +16,19 @@ use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
 use super::page::{Event, EventPage};
+use super::sse;
 use crate::app::Context;
 use crate::auth::token::Token;
 use crate::feed;
 use crate::feed::listeners::{Listener, Woken};
 use crate::problem::Problem;
 
-pub const EVENT_STREAM: &str = "text/event-stream";
+/// The type of the message that tells where `cursor=now` is.
+const FEED_START: &str = "feed.start";
 
 /// A quiet stream gets a comment this often. It keeps proxies from closing the connection, and shows when the client
-/// has left.
-const HEARTBEAT: Duration = Duration::from_secs(5);
+/// has left. It is below the 5 s after which httpx, by default, gives up on a read.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 /// An open stream counts as a call this often, which keeps its session alive.
 const SESSION_REFRESH: Duration = Duration::from_secs(SESSION_IDLE.as_secs() * 2 / 5);
 
@@ -43,8 +45,7 @@ pub struct Follower {
 
 impl Follower {
     /// Responds with the first page that has events, or with an empty one.
-    pub fn long_poll(mut self, wait: Duration) -> Response {
-        let until = Instant::now() + wait;
+    pub fn long_poll(mut self, until: Instant) -> Response {
         let page = async move {
             while self.page.events.is_empty()
                 && Instant::now() < until
@@ -53,15 +54,19 @@ impl Follower {
             {}
             json(&self.take_page())
         };
-        respond("application/json", page.into_stream().boxed())
+        let headers = [("content-type", "application/json"), ("cache-control", "no-store")];
+        (headers, body(page.into_stream().boxed())).into_response()
     }
 
     /// Responds with server-sent events, until the session ends or the feed can't be read.
     pub fn stream(mut self, credential: String, start: Option<Start>) -> Response {
         // A client that reconnected with `cursor=now` again would skip what happened in between.
         let first = match start {
-            Some(Start::Now(_)) => format!("id: {}\n\n", self.take_page().next_cursor),
-            _ => ":\n\n".into(),
+            Some(Start::Now(_)) => {
+                let id = self.take_page().next_cursor;
+                sse::message(&id, FEED_START, &json(&serde_json::json!({"id": id, "type": FEED_START})))
+            }
+            _ => sse::HEARTBEAT.into(),
         };
         let refresh_at = Instant::now() + SESSION_REFRESH;
         let events = EventStream { follower: self, credential, refresh_at, is_behind: false };
@@ -69,10 +74,10 @@ impl Follower {
             let mut events = events?;
             Some(match events.next().await {
                 Ok(text) => (text, Some(events)),
-                Err(problem) => (format!(": {}\n\n", problem.code()), None),
+                Err(problem) => (sse::ending(problem.code()), None),
             })
         });
-        respond(EVENT_STREAM, stream::iter([first]).chain(rest).boxed())
+        (sse::HEADERS, body(stream::iter([first]).chain(rest).boxed())).into_response()
     }
 
     async fn read(&mut self) -> Result<(), Problem> {
@@ -101,7 +106,7 @@ struct EventStream {
 impl EventStream {
     /// The next piece of the body: some events, or a heartbeat.
     async fn next(&mut self) -> Result<String, Problem> {
-        let heartbeat_at = Instant::now() + HEARTBEAT;
+        let heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
         while self.follower.page.events.is_empty() && Instant::now() < heartbeat_at {
             if Instant::now() >= self.refresh_at {
                 self.refresh_session().await?;
@@ -117,8 +122,8 @@ impl EventStream {
         }
         let events = self.follower.take_page().events;
         self.is_behind = events.len() == self.follower.limit as usize;
-        let message = |it: &Event| format!("id: {}\nevent: {}\ndata: {}\n\n", it.id, it.kind, json(it));
-        Ok(if events.is_empty() { ":\n\n".into() } else { events.iter().map(message).collect() })
+        let message = |it: &Event| sse::message(&it.id, it.kind, &json(it));
+        Ok(if events.is_empty() { sse::HEARTBEAT.into() } else { events.iter().map(message).collect() })
     }
 
     async fn refresh_session(&mut self) -> Result<(), Problem> {
@@ -138,9 +143,16 @@ fn json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-fn respond(content_type: &'static str, body: BoxStream<'static, String>) -> Response {
-    // The last one tells nginx not to hold the body back.
-    let headers =
-        [("content-type", content_type), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
-    (headers, Body::from_stream(body.map(Ok::<_, Infallible>))).into_response()
+fn body(pieces: BoxStream<'static, String>) -> Body {
+    Body::from_stream(pieces.map(Ok::<_, Infallible>))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quiet_stream_stays_within_the_default_read_timeout_of_httpx() {
+        assert!(HEARTBEAT_INTERVAL + Duration::from_secs(1) <= Duration::from_secs(5));
+    }
 }
