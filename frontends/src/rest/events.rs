@@ -44,7 +44,8 @@ struct EventsQuery {
 ///
 /// Each line that you sell has a `sale.paid`, and one event for each later status. Events are kept for 30 days. With
 /// `Accept: text/event-stream` they come as server-sent events, and `Last-Event-ID` overrides `cursor`. A stream from
-/// `cursor=now` starts with a `feed.start` message. In place of a 429 or a 503, a stream ends at once.
+/// `cursor=now` starts with a `feed.start` message. In place of a 503, a stream ends at once; so does a resumed one in
+/// place of a 429.
 #[utoipa::path(get, path = "/v1/events", tag = "sales", security(("session" = [])), params(
     ("cursor" = Option<String>, Query, pattern = "^(now|[0-9a-f]{48})$",
         description = "A `next_cursor`, an event's `id`, or `now` for the end. If omitted, the oldest event comes first."),
@@ -65,7 +66,7 @@ pub async fn list_events(
     let (caller, EventsQuery { cursor, limit, wait }) =
         context.caller(token, async { query.parse() }).await?;
     let (seller, token, is_stream) = (caller.user.id, caller.token, sse::is_accepted(&headers));
-    let cursor = last_event_id(&headers).filter(|_| is_stream).or(cursor);
+    let cursor = sse::last_event_id(&headers).filter(|_| is_stream).or(cursor);
     let start = match cursor.map(|text| start(seller, &text)).transpose() {
         Ok(start) => start,
         Err(problem) => return Err(context.auth_error_or(&token, problem).await),
@@ -83,11 +84,6 @@ pub async fn list_events(
     } else {
         follower.long_poll(began + Duration::from_secs(wait))
     })
-}
-
-fn last_event_id(headers: &HeaderMap) -> Option<String> {
-    let id = String::from_utf8_lossy(headers.get("last-event-id")?.as_bytes());
-    Some(id.into_owned()).filter(|id| !id.is_empty())
 }
 
 fn start(seller: u64, text: &str) -> Result<Start, Problem> {

@@ -229,16 +229,19 @@ async fn a_long_poll_has_no_status_until_it_has_its_page() {
 }
 
 #[tokio::test]
-async fn a_stream_over_the_rate_limit_ends_at_once_instead_of_being_refused() {
+async fn a_resumed_stream_over_the_rate_limit_ends_at_once_instead_of_being_refused() {
     let admission = || Admission { client_requests_per_s: 1, ..Shape::patient() };
     let cluster = Cluster::start(Shape { frontends: 1, admission, ..Shape::SMALL });
     let api = Api::new(&cluster.sellers[0]).with_token(&uuid::Uuid::new_v4().to_string());
-    let limited = async |accept| {
-        let ask = || api.call("GET", "/events").header("Accept", accept).send();
+    let limited = async |accept, last_event_id| {
+        let ask = || {
+            api.call("GET", "/events").header("Accept", accept).header("Last-Event-ID", last_event_id).send()
+        };
         eventually("it is limited", async || Some(ask().await).filter(|answer| answer.status != 401)).await
     };
-    limited("application/json").await.problem(429, "rate_limited");
-    let stream = limited("text/event-stream").await;
+    limited("application/json", "01").await.problem(429, "rate_limited");
+    limited("text/event-stream", "").await.problem(429, "rate_limited");
+    let stream = limited("text/event-stream", "01").await;
     assert_eq!(stream.headers["content-type"], "text/event-stream");
     assert_eq!(stream.headers["retry-after"], "1");
     assert_eq!((stream.status, stream.body), (200, json!(": rate_limited\n")));

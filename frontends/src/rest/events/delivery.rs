@@ -33,10 +33,17 @@ impl<S: Service<Request, Response = Response, Future: Send + 'static>> Service<R
             return Either::Left(self.0.call(request));
         }
         let is_stream = sse::is_accepted(request.headers());
+        let is_resumed = sse::last_event_id(request.headers()).is_some();
         let response = self.0.call(request);
         let delivered = async move {
             let response = response.await?;
-            Ok(if is_stream { keep_retrying(response) } else { with_whole_body(response).await })
+            Ok(match response.status() {
+                _ if !is_stream => with_whole_body(response).await,
+                StatusCode::SERVICE_UNAVAILABLE => keep_retrying(response, Code::Unavailable),
+                // A new listener beyond a limit is told so, and does not come back every second.
+                StatusCode::TOO_MANY_REQUESTS if is_resumed => keep_retrying(response, Code::RateLimited),
+                _ => response,
+            })
         };
         Either::Right(delivered.boxed())
     }
@@ -44,12 +51,7 @@ impl<S: Service<Request, Response = Response, Future: Send + 'static>> Service<R
 
 /// An `EventSource` closes for good at any status but 200, and reconnects when a stream ends. So a temporary
 /// refusal becomes a stream that ends at once.
-fn keep_retrying(mut response: Response) -> Response {
-    let cause = match response.status() {
-        StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
-        StatusCode::TOO_MANY_REQUESTS => Code::RateLimited,
-        _ => return response,
-    };
+fn keep_retrying(mut response: Response, cause: Code) -> Response {
     response.headers_mut().remove(header::CONTENT_LENGTH);
     *response.body_mut() = sse::ending(&cause.text()).into();
     (StatusCode::OK, sse::HEADERS, response).into_response()

@@ -20,6 +20,11 @@ pub fn is_accepted(headers: &HeaderMap) -> bool {
     values.flat_map(|value| value.split([',', ';'])).any(|kind| kind.trim().eq_ignore_ascii_case(MEDIA_TYPE))
 }
 
+pub fn last_event_id(headers: &HeaderMap) -> Option<String> {
+    let id = String::from_utf8_lossy(headers.get("last-event-id")?.as_bytes());
+    Some(id.into_owned()).filter(|id| !id.is_empty())
+}
+
 /// `data` must be one line.
 pub fn message(id: &str, kind: &str, data: &str) -> String {
     format!("id: {id}\nevent: {kind}\ndata: {data}\n\n")
