@@ -31,7 +31,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let buyer: BuyerClient = sign_up("AGORA_BUYER_SERVERS", 8201, &format!("ada-{tag}")).await?;
     let page = buyer.search(&Search::keywords([tag])).await?;
     let item = page.items.first().ok_or("the search found nothing")?;
-    println!("Found {} at ${}", item.name, item.price);
+    println!("Found {} at {}", item.name, item.price);
 
     let cart = buyer.add_to_cart(item.item_id, 2).await?;
     let card = Card {
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for _ in 0..10 {
         match buyer.checkout(&card, None, &Expected::from(&cart)).await {
             Ok(purchase) => {
-                println!("Bought 2 for ${}", purchase.total);
+                println!("Bought 2 for {}", purchase.total);
                 return Ok(());
             }
             Err(error) if error.code() == Some("payment_declined") => println!("Payment declined"),

@@ -158,6 +158,12 @@ impl<R: Role> Client<R> {
         self.transport.found_payments_down()
     }
 
+    /// The shop's currency, as the latest answer named it.
+    #[cfg(feature = "cli")]
+    pub(crate) fn currency(&self) -> agora_proto::internal::Currency {
+        self.transport.currency()
+    }
+
     /// Creates an account and returns its id. Does not log in.
     ///
     /// # Errors

@@ -86,6 +86,7 @@ mod code;
 mod codec;
 mod compat;
 pub mod credential;
+mod currency;
 mod duration;
 mod idempotency;
 mod item_id;
@@ -110,6 +111,7 @@ pub use purpose::Purpose;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::calls::{CallMessage, unknown_call_response};
+    pub use crate::currency::{CURRENCY_HEADER, Currency};
     pub use crate::duration::{TimeError, TimeUnit, parse_time};
     pub use crate::silence::{TICKS, smoothed_rtt, until_silent_for};
 }

@@ -20,7 +20,7 @@ pub const PASSWORD_CHARS: std::ops::RangeInclusive<usize> = 1..=128;
 pub const PASSWORD_HASH_BYTES: usize = 256;
 /// Largest category.
 pub const CATEGORY_MAX: u32 = i32::MAX as u32;
-/// Highest price of a unit: a hundred million dollars.
+/// Highest price of a unit: a hundred million, in any currency.
 pub const PRICE_MAX_CENTS: u64 = 10_000_000_000;
 /// Maximum units of an item, on sale or added at once.
 pub const UNITS_MAX: u64 = 1_000_000_000;

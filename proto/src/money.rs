@@ -1,4 +1,4 @@
-//! Money as integer cents, formatted and parsed as dollars with at most two decimals. Never a float.
+//! Money as integer cents, formatted and parsed with at most two decimals. Never a float.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,9 +1,10 @@
 //! Item, category and rating output, shared by both roles.
 
+use agora_proto::internal::Currency;
 use serde_json::json;
 
 use super::failure::CliError;
-use super::output::Output;
+use super::output::{Output, money};
 use super::paging::{Paging, more};
 use super::table::{Column, key_values, printable, table};
 use crate::model::{DetailedItem, ItemDetails, NewItem, Page, Rating};
@@ -38,7 +39,11 @@ pub(super) fn rows(items: Vec<DetailedItem>) -> Vec<(ItemId, NewItem, ItemDetail
     items.into_iter().map(|it| (it.item.item_id, it.item.into(), it.details)).collect()
 }
 
-pub(super) fn items(items: &[DetailedItem], next: Option<&str>) -> Result<Output, CliError> {
+pub(super) fn items(
+    items: &[DetailedItem],
+    next: Option<&str>,
+    currency: Currency,
+) -> Result<Output, CliError> {
     use Column::{Left, Right};
     let mut columns = vec![
         Left("item"),
@@ -58,7 +63,7 @@ pub(super) fn items(items: &[DetailedItem], next: Option<&str>) -> Result<Output
             if details.title.is_empty() { item.name.clone() } else { details.title.clone() },
             item.keywords.join(" "),
             item.condition.as_str().to_owned(),
-            item.price.to_string(),
+            money(item.price, currency),
             item.quantity.to_string(),
             thumbs(item.thumbs_up, item.thumbs_down),
             item.seller_id.to_string(),
@@ -70,7 +75,7 @@ pub(super) fn items(items: &[DetailedItem], next: Option<&str>) -> Result<Output
     Output::new(human + &more(next), &json!({ "items": items, "next_cursor": next }))
 }
 
-pub(super) fn item(detailed: &DetailedItem) -> Result<Output, CliError> {
+pub(super) fn item(detailed: &DetailedItem, currency: Currency) -> Result<Output, CliError> {
     let DetailedItem { item, details } = detailed;
     let mut fields = vec![
         ("item", item.item_id.to_string()),
@@ -78,7 +83,7 @@ pub(super) fn item(detailed: &DetailedItem) -> Result<Output, CliError> {
         ("category", item.category.to_string()),
         ("keywords", item.keywords.join(" ")),
         ("condition", item.condition.as_str().to_owned()),
-        ("price", item.price.to_string()),
+        ("price", money(item.price, currency)),
         ("units", item.quantity.to_string()),
         ("feedback", thumbs(item.thumbs_up, item.thumbs_down)),
         ("seller", item.seller_id.to_string()),

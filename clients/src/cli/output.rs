@@ -1,5 +1,7 @@
 //! A command's output, as text and as JSON.
 
+use agora_proto::Cents;
+use agora_proto::internal::Currency;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -33,6 +35,11 @@ impl Output {
             _ => Ok(()),
         }
     }
+}
+
+/// An amount for people: `12.34 EUR`. Amounts in USD stay bare, since scripts may read them.
+pub(super) fn money(amount: Cents, currency: Currency) -> String {
+    if currency == Currency::default() { amount.to_string() } else { format!("{amount} {currency}") }
 }
 
 /// Like `eprintln!`, but does not panic if standard error is closed.

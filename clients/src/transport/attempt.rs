@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 use std::io;
 use std::time::Duration;
 
+use agora_proto::internal::{CURRENCY_HEADER, Currency};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use tokio::sync::Notify;
 
@@ -16,7 +17,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 #[derive(Debug)]
 pub(crate) enum Outcome {
     /// A success, or a refusal that a retry would not change.
-    Answered { status: u16, body: Vec<u8> },
+    Answered { status: u16, body: Vec<u8>, currency: Currency },
     /// A retryable failure.
     Failed(Failed),
 }
@@ -104,7 +105,6 @@ pub(crate) async fn attempt(
 
 async fn read(frontend: &str, mut response: reqwest::Response, progress: &Notify) -> Outcome {
     let status = response.status().as_u16();
-    let retry_after = retry_after(response.headers());
     let mut body = Vec::new();
     loop {
         progress.notify_waiters();
@@ -118,12 +118,13 @@ async fn read(frontend: &str, mut response: reqwest::Response, progress: &Notify
             Err(error) => return Outcome::Failed(unreachable(frontend, &error)),
         }
     }
-    classify(frontend, status, body, retry_after)
+    classify(frontend, status, body, response.headers())
 }
 
-fn classify(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Duration>) -> Outcome {
+fn classify(frontend: &str, status: u16, body: Vec<u8>, headers: &HeaderMap) -> Outcome {
+    let (retry_after, currency) = (retry_after(headers), currency(headers).unwrap_or_default());
     if status < 300 {
-        return Outcome::Answered { status, body };
+        return Outcome::Answered { status, body, currency };
     }
     let problem = Problem::read(&body);
     let (effect, fault) = match status {
@@ -135,7 +136,7 @@ fn classify(frontend: &str, status: u16, body: Vec<u8>, retry_after: Option<Dura
         500.. => (Effect::Unknown, Fault::Internal),
         // Frontends always send a code, so another server has taken this address.
         _ if problem.code.is_empty() => (Effect::Unknown, Fault::Internal),
-        _ => return Outcome::Answered { status, body },
+        _ => return Outcome::Answered { status, body, currency },
     };
     let detail = if problem.text().is_empty() { String::new() } else { format!(": {}", problem.text()) };
     Outcome::Failed(Failed { reason: format!("{frontend} answers {status}{detail}"), effect, fault })
@@ -168,6 +169,10 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     Some(Duration::from_secs(seconds.into()))
 }
 
+fn currency(headers: &HeaderMap) -> Option<Currency> {
+    Currency::from_code(headers.get(CURRENCY_HEADER)?.to_str().ok()?)
+}
+
 /// Whether the server's certificate failed verification.
 fn is_bad_certificate(error: &(dyn StdError + 'static)) -> bool {
     matches!(find(error), Some(rustls::Error::InvalidCertificate(_)))
@@ -192,7 +197,7 @@ mod tests {
     use super::*;
 
     fn effect(status: u16, body: &str) -> Option<Effect> {
-        match classify("a", status, body.into(), None) {
+        match classify("a", status, body.into(), &HeaderMap::new()) {
             Outcome::Answered { .. } => None,
             Outcome::Failed(failed) => Some(failed.effect),
         }

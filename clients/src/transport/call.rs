@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use agora_proto::internal::Currency;
+use parking_lot::Mutex;
 use rand::Rng;
 use rand::seq::IteratorRandom;
 use reqwest::header::HeaderMap;
@@ -37,6 +39,8 @@ pub(crate) struct Transport {
     preferred: Arc<AtomicUsize>,
     budget: Arc<Budget>,
     options: Arc<ClientOptions>,
+    /// The currency that the latest answer named.
+    currency: Arc<Mutex<Currency>>,
 }
 
 impl Transport {
@@ -83,6 +87,7 @@ impl Transport {
             preferred: Arc::new(preferred.into()),
             budget: Arc::new(budget),
             options,
+            currency: Arc::default(),
         }
     }
 
@@ -116,6 +121,11 @@ impl Transport {
         matches!(*self.frontends.last_refusal.lock(), Some(Fault::PaymentsDown { .. }))
     }
 
+    #[cfg(feature = "cli")]
+    pub fn currency(&self) -> Currency {
+        *self.currency.lock()
+    }
+
     /// Retries until a final response or the deadline.
     pub async fn call(
         &self,
@@ -147,7 +157,8 @@ impl Transport {
             run.in_doubt -= 1;
             run.note_refusal(&refused);
         }
-        let Reply { frontend, status, body } = ended.map_err(|GiveUp| run.error())?;
+        let Reply { frontend, status, body, currency } = ended.map_err(|GiveUp| run.error())?;
+        *self.currency.lock() = currency;
         self.frontends.served(frontend);
         self.preferred.store(frontend, Ordering::Relaxed);
         self.budget.succeeded(Instant::now());
@@ -182,8 +193,10 @@ impl Transport {
         tokio::select! {
             biased;
             outcome = &mut in_flight => return match outcome {
-                Outcome::Answered { status: 404, body } if request.is_recent_route => run.not_found(index, body),
-                Outcome::Answered { status, body } => Ok(Step::Answered(Reply { frontend: index, status, body })),
+                Outcome::Answered { status, body, currency } => {
+                    let reply = Reply { frontend: index, status, body, currency };
+                    if status == 404 && request.is_recent_route { run.not_found(reply) } else { Ok(Step::Answered(reply)) }
+                }
                 Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
             },
             () = self.until_hedge(index, self.options.check_every.saturating_mul(probe_factor)) => {
@@ -337,11 +350,11 @@ impl<'a> Run<'a> {
     }
 
     /// Fails over from a frontend that lacks the route, while another one may have it.
-    fn not_found(&mut self, index: usize, body: Vec<u8>) -> Result<Step<'a>, GiveUp> {
-        let frontends = &self.transport.frontends;
+    fn not_found(&mut self, reply: Reply) -> Result<Step<'a>, GiveUp> {
+        let (frontends, index) = (&self.transport.frontends, reply.frontend);
         self.outdated.insert(index);
-        if Problem::read(&body).code != "not_found" || self.outdated.len() == frontends.len() {
-            return Ok(Step::Answered(Reply { frontend: index, status: 404, body }));
+        if Problem::read(&reply.body).code != "not_found" || self.outdated.len() == frontends.len() {
+            return Ok(Step::Answered(reply));
         }
         let reason = format!("{} has no such call, and may be of an older version", frontends.url(index));
         self.failed(

@@ -4,6 +4,8 @@
 use std::pin::Pin;
 use std::task::Poll;
 
+use agora_proto::internal::Currency;
+
 use super::attempt::{Effect, Failed, Outcome};
 use crate::error::Problem;
 
@@ -14,6 +16,7 @@ pub(super) struct Reply {
     pub frontend: usize,
     pub status: u16,
     pub body: Vec<u8>,
+    pub currency: Currency,
 }
 
 impl Reply {
@@ -45,9 +48,9 @@ impl<'a> Late<'a> {
             self.in_flight.retain_mut(|(frontend, attempt)| {
                 let Poll::Ready(outcome) = attempt.as_mut().poll(context) else { return true };
                 match outcome {
-                    Outcome::Answered { status, body } if first.is_none() => {
-                        first =
-                            Some(Reply { frontend: *frontend, status, body }).filter(Reply::is_conclusive);
+                    Outcome::Answered { status, body, currency } if first.is_none() => {
+                        first = Some(Reply { frontend: *frontend, status, body, currency })
+                            .filter(Reply::is_conclusive);
                     }
                     Outcome::Failed(failed) if failed.effect == Effect::None => self.refused.push(failed),
                     _ => {}

@@ -180,3 +180,38 @@ async fn a_search_of_own_items_reads_past_empty_pages() {
         assert!(last.starts_with("/v1/items?q=bra+la&") && last.ends_with("cursor=3-9"), "{last}");
     }
 }
+
+#[tokio::test]
+async fn every_amount_names_the_shops_currency_and_json_stays_as_it_is() {
+    let line = json!({
+        "item_id": "3-17", "name": "Tea", "price": "2980.50", "quantity": 2, "available": 5, "seller_id": 4,
+        "status": "cancelled", "purchase_id": "p-1", "at": "noon", "buyer_id": 7, "buyer_name": "A",
+        "category": 3, "keywords": [], "condition": "new", "thumbs_up": 0, "thumbs_down": 0,
+    });
+    let order = json!({ "purchase_id": "p-1", "total": "5961.00", "refunded": "5961.00", "saved_version": 0, "lines": [line] });
+    let page = json!({ "items": [line], "sales": [line], "purchases": [order], "items_purchased": 0 });
+    for (command, answer) in [
+        ("buyer search", &page),
+        ("buyer item 3-17", &line),
+        ("buyer cart", &order),
+        ("buyer add 3-17", &order),
+        ("buyer remove 3-17", &order),
+        ("buyer buy", &order),
+        ("buyer purchases", &page),
+        ("seller items", &page),
+        ("seller item 3-17", &line),
+        ("seller price 3-17 5", &line),
+        ("seller edit 3-17 -p 5", &line),
+        ("seller sales", &page),
+    ] {
+        let server = Server::playing([Step::ok(&answer.to_string()).in_currency("JPY")]).await;
+        let words = Vec::from_iter(command.split(' '));
+        let text = stdout(&Home::new().run_with_input(words[0], &server.url(), &words[1..], CARD).await);
+        let amounts = text.matches("2980.50").count() + text.matches("5961.00").count();
+        assert!(amounts > 0 && text.matches("0 JPY").count() == amounts, "{command}: {text}");
+
+        let args = [&words[1..], &["--json"]].concat();
+        let json = stdout(&Home::new().run_with_input(words[0], &server.url(), &args, CARD).await);
+        assert_eq!(json, run(words[0], &args, CARD, answer).await.2);
+    }
+}

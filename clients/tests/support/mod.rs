@@ -51,9 +51,17 @@ impl Step {
     }
 
     pub fn retry_after(self, seconds: u32) -> Step {
+        self.with_header("Retry-After", seconds.to_string())
+    }
+
+    pub fn in_currency(self, code: &str) -> Step {
+        self.with_header("Agora-Currency", code.into())
+    }
+
+    fn with_header(self, name: &'static str, value: String) -> Step {
         match self {
             Step::Answer { status, mut headers, body } => {
-                headers.push(("Retry-After", seconds.to_string()));
+                headers.push((name, value));
                 Step::Answer { status, headers, body }
             }
             other => other,

@@ -9,6 +9,8 @@ minPasswordLength: 8
 shop:
   publicCatalog: null
   feedbackNeedsPurchase: null
+  # An ISO 4217 code. Null means USD, or in an upgrade the currency that is installed.
+  currency: null
 
 # Each component reads ca.crt, tls.crt and tls.key from the Secret RELEASE-COMPONENT-tls, and the admin pod and
 # the backups from RELEASE-admin-tls. secrets.sh prints them all.

@@ -65,7 +65,7 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Turns both `[shop]` settings on.
+/// Turns both `[shop]` switches on.
 pub(super) fn open_shop(file: &mut ClusterConfig) {
     (file.shop.public_catalog, file.shop.feedback_needs_purchase) = (true, true);
 }

@@ -121,7 +121,7 @@ pub fn either<'de, D: Deserializer<'de>, T>(field: D, words: [(&str, T); 2]) -> 
     })
 }
 
-/// Dollars as a string, or null.
+/// An amount as a string, or null.
 pub fn amount<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Cents>, D::Error> {
     nullable(field, "a string like \"12.34\"", |value| value.as_str()?.parse().ok())
 }

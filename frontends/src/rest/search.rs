@@ -74,8 +74,8 @@ fn sort<'de, D: Deserializer<'de>>(field: D) -> Result<Sort, D::Error> {
 #[utoipa::path(get, path = "/v1/items", operation_id = "search_items", tag = "search", security(("session" = [])), params(
     ("q" = Option<String>, Query, max_length = 128,
         description = "Words or word prefixes that must all occur in the name, title, keywords, tags or SKU"),
-    ("min_price" = Option<String>, Query, description = "In dollars, inclusive"),
-    ("max_price" = Option<String>, Query, description = "In dollars, inclusive; not below `min_price`"),
+    ("min_price" = Option<String>, Query, description = "In the shop's currency, inclusive"),
+    ("max_price" = Option<String>, Query, description = "In the shop's currency, inclusive; not below `min_price`"),
     ("condition" = Option<String>, Query),
     ("category" = Option<u32>, Query, description = "Only in this category", maximum = 2_147_483_647),
     ("keyword" = Option<Vec<Keyword>>, Query, description = "Up to five, case-insensitive; if omitted, every item of the category matches",

@@ -1,4 +1,4 @@
-//! JSON types that several resources share. Prices are strings in dollars, and item ids strings like `3-17`.
+//! JSON types that several resources share. Prices are strings like `12.34`, and item ids strings like `3-17`.
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
@@ -41,7 +41,7 @@ pub struct Item {
     /// `new` or `used`.
     #[schema(example = "new")]
     pub condition: &'static str,
-    /// The price of a unit, in dollars.
+    /// The price of a unit, in the shop's currency.
     #[schema(example = "12.34")]
     pub price: String,
     /// Units on sale.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use agora_proto::internal::CURRENCY_HEADER;
 use axum::extract::Request;
 use axum::http::{HeaderName, Method, header};
 use axum::response::Response;
@@ -65,6 +66,7 @@ fn layer(origins: &[String]) -> CorsLayer {
             header::RETRY_AFTER,
             header::WWW_AUTHENTICATE,
             HeaderName::from_static("x-request-id"),
+            HeaderName::from_static(CURRENCY_HEADER),
         ])
         .max_age(PREFLIGHT_CACHED)
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_proto::internal::{CURRENCY_HEADER, Currency};
 use axum::Router;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn_with_state, map_response};
+use axum::response::Response;
 use axum::routing::get;
 
 use crate::app::{App, Context};
@@ -27,6 +29,7 @@ pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Ro
     let operations = operations
         .method_not_allowed_fallback(erase(async || Problem::method_not_allowed()))
         .fallback(erase(async || Problem::not_found()));
+    let operations = naming_currency(operations, app.shop.currency);
     let own = unversioned
         .route("/.well-known/jwks.json", get(erase(jwks)))
         .route("/openapi.json", get(erase(async move || json(description))))
@@ -36,6 +39,16 @@ pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Ro
         // A single layer, because each one costs as much as a small handler.
         .layer(from_fn_with_state(AccessLog(app.access_log), observe))
         .with_state(app))
+}
+
+/// Answers without the header are in USD, so a shop in that currency saves the layer.
+fn naming_currency(routes: Router<Arc<App>>, currency: Currency) -> Router<Arc<App>> {
+    if currency == Currency::default() {
+        return routes;
+    }
+    routes.layer(map_response(move |response: Response| async move {
+        ([(CURRENCY_HEADER, currency.code())], response)
+    }))
 }
 
 async fn jwks(context: Context) -> Result<axum::Json<serde_json::Value>, Problem> {

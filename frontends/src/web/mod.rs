@@ -39,6 +39,7 @@ fn shop(role: Role, settings: Shop, origins: &Origins, headers: &HeaderMap) -> R
         .replace("{role}", if role == Role::Buyer { "buyer" } else { "seller" })
         .replace("{public_catalog}", &settings.public_catalog.to_string())
         .replace("{feedback_needs_purchase}", &settings.feedback_needs_purchase.to_string())
+        .replace("{currency}", settings.currency.code())
         .replace("{frontends}", &site.siblings.join(" "))
         .replace("{counterpart}", &site.counterpart);
     let siblings = site.csp_sources();

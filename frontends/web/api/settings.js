@@ -1,6 +1,9 @@
 // The cluster file's `[shop]` settings, which the frontend writes into the page.
 
-const { dataset } = document.documentElement;
+// Unit tests load the formatting modules without a page.
+const dataset = globalThis.document?.documentElement.dataset ?? {};
 
 export const publicCatalog = dataset.publicCatalog === "true";
 export const feedbackNeedsPurchase = dataset.feedbackNeedsPurchase === "true";
+/** An ISO 4217 code. The page of an older frontend has none. */
+export const currency = dataset.currency ?? "USD";

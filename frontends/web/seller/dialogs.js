@@ -6,7 +6,7 @@ import { call, postOnce } from "../api/client.js";
 import { ask } from "../ui/dialog.js";
 import { box, hint } from "../ui/dom.js";
 import { field, select, suggestions, textArea } from "../ui/form.js";
-import { nameOf, stock } from "../ui/format.js";
+import { money, nameOf, stock } from "../ui/format.js";
 import { count, keywords, price, tags } from "../ui/typed.js";
 
 /** @typedef {Record<string, string>} Values */
@@ -39,7 +39,7 @@ function itemFields(values, ...more) {
     filled("Title", "title", { required: false, placeholder: "Optional: shown instead of the name" }),
     box(
       "fields",
-      filled("Price", "price", { inputMode: "decimal", placeholder: "$0.00" }),
+      filled("Price", "price", { inputMode: "decimal", placeholder: money("0.00") }),
       select("Condition", "condition", Object.entries({ new: "New", used: "Used" }), values.condition),
     ),
     ...more,

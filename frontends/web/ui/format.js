@@ -1,14 +1,21 @@
 // Values as people read them.
 
 /** @import {Product, Votes} from "../api/types.js" */
+import { currency } from "../api/settings.js";
+
+const usual = new Intl.NumberFormat("en-US", { style: "currency", currency });
+const hasFractions = usual.resolvedOptions().maximumFractionDigits !== 0;
+/** What precedes an amount: `$`, `CA$`, or a code and a space. */
+export const currencyPrefix = usual.format(0).replace(/0.*/, "");
 
 /**
- * Exact, though totals may exceed 2^53 cents.
+ * Exact, though totals may exceed 2^53 cents. Yen and the like show hundredths only if the amount has some.
  * @param {string} price with two decimals
  */
 export function money(price, quantity = 1) {
   const cents = BigInt(price.replace(".", "")) * BigInt(quantity);
-  return `$${(cents / 100n).toLocaleString("en-US")}.${String(cents % 100n).padStart(2, "0")}`;
+  const fraction = hasFractions || cents % 100n ? `.${String(cents % 100n).padStart(2, "0")}` : "";
+  return `${currencyPrefix}${(cents / 100n).toLocaleString("en-US")}${fraction}`;
 }
 
 /** @type {(count: number, noun: string) => string} */

@@ -1,10 +1,14 @@
 // Form fields as people type them, by the rules of the command line. Ambiguous input is refused.
 
 import { Problem } from "../api/problem.js";
+import { currency } from "../api/settings.js";
+import { currencyPrefix } from "./format.js";
 
 /** @typedef {Record<string, string>} Values */
 
-const CURRENCY = /^(US\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹])|(US\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹])$/i;
+const SHOWN_SIGN = currencyPrefix.trim().replace(/[$.]/g, "\\$&");
+const SIGNS = `${currency}|${SHOWN_SIGN}|US\\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹]`;
+const CURRENCY = new RegExp(`^(${SIGNS})|(${SIGNS})$`, "i");
 const PLAIN = /^(?<whole>\d*)([.,](?<fraction>\d*))?$/;
 const GROUPED =
   /^(?<whole>[1-9]\d{0,2}(?<mark>[,.\s'’])\d{3}(\k<mark>\d{3})*)((?!\k<mark>)[.,](?<fraction>\d*))?$/;

@@ -1,14 +1,15 @@
 //! Cart output.
 
+use agora_proto::internal::Currency;
 use serde_json::json;
 
 use crate::Error;
 use crate::cli::failure::CliError;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, money};
 use crate::cli::table::{Column, table};
 use crate::model::{SavedCart, TitledCart, TitledLine};
 
-pub(super) fn show(cart: &TitledCart) -> Result<Output, CliError> {
+pub(super) fn show(cart: &TitledCart, currency: Currency) -> Result<Output, CliError> {
     use Column::{Left, Right};
     if cart.lines.is_empty() {
         return Output::new(format!("The cart is empty.{}", version(cart.saved_version)), cart);
@@ -18,22 +19,23 @@ pub(super) fn show(cart: &TitledCart) -> Result<Output, CliError> {
         vec![
             line.item_id.to_string(),
             title.as_ref().unwrap_or(&line.name).clone(),
-            line.price.to_string(),
+            money(line.price, currency),
             line.quantity.to_string(),
             line.available.to_string(),
         ]
     });
-    let human = format!("{}\nTotal {}.{}", table(&columns, rows), cart.total, version(cart.saved_version));
+    let total = money(cart.total, currency);
+    let human = format!("{}\nTotal {total}.{}", table(&columns, rows), version(cart.saved_version));
     Output::new(human, cart)
 }
 
 /// Shows the cart before a purchase. An empty cart fails here, before the card prompts.
-pub(super) fn to_buy(cart: &TitledCart) -> Result<Output, CliError> {
+pub(super) fn to_buy(cart: &TitledCart, currency: Currency) -> Result<Output, CliError> {
     if cart.lines.is_empty() {
         let (code, detail) = ("cart_empty".to_owned(), "the cart is empty".to_owned());
         return Err(Error::Refused { status: 409, code, detail, field: None, repeated: None }.into());
     }
-    show(cart)
+    show(cart, currency)
 }
 
 pub(super) fn saved(saved: SavedCart) -> Result<Output, CliError> {

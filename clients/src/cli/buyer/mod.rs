@@ -99,7 +99,7 @@ impl Program for Buyer {
         match command {
             BuyerCommand::Buy(payment) if !payment.is_complete() => {
                 let cart: TitledCart = client.cart_as().await?;
-                let output = cart::to_buy(&cart)?;
+                let output = cart::to_buy(&cart, client.currency())?;
                 payment.shown = Expected::from(&Cart::from(cart));
                 Ok(Some(output))
             }
@@ -140,19 +140,24 @@ impl Program for Buyer {
         match command {
             BuyerCommand::Search(search) => search::search(client, &search).await,
             BuyerCommand::Categories(paging) => items::categories(client, &paging).await,
-            BuyerCommand::Item { item_id } => items::item(&client.detailed_item(item_id).await?),
-            BuyerCommand::Cart => cart::show(&client.cart_as().await?),
+            BuyerCommand::Item { item_id } => {
+                items::item(&client.detailed_item(item_id).await?, client.currency())
+            }
+            BuyerCommand::Cart => cart::show(&client.cart_as().await?, client.currency()),
             BuyerCommand::Add { item_id, quantity } => {
-                cart::show(&client.add_to_cart_as(item_id, quantity).await?)
+                cart::show(&client.add_to_cart_as(item_id, quantity).await?, client.currency())
             }
             BuyerCommand::Remove { item_id, quantity } => {
-                cart::show(&client.remove_from_cart_as(item_id, quantity).await?)
+                cart::show(&client.remove_from_cart_as(item_id, quantity).await?, client.currency())
             }
             BuyerCommand::Save { expected_version } => cart::saved(client.save_cart(expected_version).await?),
             BuyerCommand::Clear => cart::cleared(client.clear_cart().await?),
             BuyerCommand::Buy(payment) => {
                 let (ship_to, expected) = (payment.ship_to.address(), payment.expected());
-                purchases::bought(&client.checkout_as(&payment.card()?, ship_to.as_ref(), &expected).await?)
+                purchases::bought(
+                    &client.checkout_as(&payment.card()?, ship_to.as_ref(), &expected).await?,
+                    client.currency(),
+                )
             }
             BuyerCommand::Cancel(line) => line.changed(client.cancel(&line.purchase_id, line.item_id).await?),
             BuyerCommand::Purchases(paging) => purchases::list(client, &paging).await,

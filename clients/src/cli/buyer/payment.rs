@@ -26,7 +26,7 @@ pub(in crate::cli) struct PaymentArguments {
     #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_SECURITY_CODE", hide_env_values = true)]
     security_code: Option<String>,
     /// Buy only if the total is this amount [default: the total shown before the card prompt]
-    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
+    #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
     expected_total: Option<Cents>,
     /// The cart that was shown before the card prompt.
     #[arg(skip)]

@@ -23,10 +23,10 @@ pub(in crate::cli) struct SearchArguments {
     #[arg(long, short)]
     text: bool,
     /// Only at this price or more
-    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
+    #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
     min_price: Option<Cents>,
     /// Only at this price or less
-    #[arg(long, value_name = "DOLLARS", value_parser = typed::price)]
+    #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
     max_price: Option<Cents>,
     /// Only in this condition
     #[arg(long, ignore_case = true)]
@@ -47,7 +47,9 @@ fn sort() -> impl TypedValueParser<Value = Sort> {
 }
 
 pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) -> Result<Output, CliError> {
-    let show = |(found, next): (Vec<DetailedItem>, Option<String>)| items(&found, next.as_deref());
+    let show = |(found, next): (Vec<DetailedItem>, Option<String>)| {
+        items(&found, next.as_deref(), client.currency())
+    };
     let (text, keywords) = (arguments.keywords.join(" "), typed::keywords(&arguments.keywords));
     if arguments.text {
         return show(arguments.fetch(client, &text, &[]).await?);

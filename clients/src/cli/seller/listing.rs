@@ -22,8 +22,8 @@ pub(in crate::cli) struct SellArguments {
     /// New or used
     #[arg(long, default_value = "new", ignore_case = true)]
     condition: Condition,
-    /// The unit price, in dollars, as in 12.34
-    #[arg(long, short, value_name = "DOLLARS", value_parser = typed::price)]
+    /// The unit price, in the shop's currency, as in 12.34
+    #[arg(long, short, value_name = "AMOUNT", value_parser = typed::price)]
     price: Cents,
     /// How many units
     #[arg(long, short, value_name = "N", default_value_t = 1)]
@@ -50,7 +50,7 @@ pub(in crate::cli) struct EditArguments {
     #[arg(long, ignore_case = true)]
     condition: Option<Condition>,
     /// The new unit price
-    #[arg(long, short, value_name = "DOLLARS", value_parser = typed::price)]
+    #[arg(long, short, value_name = "AMOUNT", value_parser = typed::price)]
     price: Option<Cents>,
     /// The new name of the item's category
     #[arg(long, value_name = "NAME")]
@@ -123,5 +123,6 @@ pub(super) async fn edit(
 ) -> Result<Output, CliError> {
     let EditArguments { name, keywords, condition, price, category_name, details } = arguments;
     let edit = ItemEdit { name, keywords: keywords.as_deref().map(typed::keywords), condition, price };
-    items::item(&client.edit_detailed_item(item, &edit, &details.into_edit(category_name)).await?)
+    let edited = client.edit_detailed_item(item, &edit, &details.into_edit(category_name)).await?;
+    items::item(&edited, client.currency())
 }

@@ -101,7 +101,7 @@ pub(super) enum SellerCommand {
     Price {
         /// The item's id, as in 3-17
         item_id: ItemId,
-        /// In dollars, as in 12.34
+        /// In the shop's currency, as in 12.34
         #[arg(value_parser = typed::price)]
         price: Cents,
     },
@@ -184,19 +184,24 @@ impl Program for Seller {
             SellerCommand::Sell(item) => listing::sell(client, item).await,
             SellerCommand::Items { search, csv: false, paging } => {
                 let (found, next) = items::own(client, &search.unwrap_or_default(), &paging).await?;
-                items::items(&found, next.as_deref())
+                items::items(&found, next.as_deref(), client.currency())
             }
             SellerCommand::Items { search, csv: true, paging } => {
                 csv(client, &search.unwrap_or_default(), paging).await
             }
-            SellerCommand::Item { item_id } => items::item(&client.own_item(item_id).await?),
+            SellerCommand::Item { item_id } => {
+                items::item(&client.own_item(item_id).await?, client.currency())
+            }
             SellerCommand::Events(events) => events.run(client).await,
             SellerCommand::Import(import) => import.run(client).await,
             SellerCommand::Sales { status, paging } => sales::list(client, status, &paging).await,
-            SellerCommand::Sale(line) => sales::show(&client.sale(&line.purchase_id, line.item_id).await?),
-            SellerCommand::Correct { line, tracking } => {
-                sales::show(&client.correct_tracking(&line.purchase_id, line.item_id, &tracking).await?)
+            SellerCommand::Sale(line) => {
+                sales::show(&client.sale(&line.purchase_id, line.item_id).await?, client.currency())
             }
+            SellerCommand::Correct { line, tracking } => sales::show(
+                &client.correct_tracking(&line.purchase_id, line.item_id, &tracking).await?,
+                client.currency(),
+            ),
             SellerCommand::Ship { line, tracking } => {
                 line.changed(client.ship(&line.purchase_id, line.item_id, tracking.as_deref()).await?)
             }
@@ -208,7 +213,8 @@ impl Program for Seller {
             SellerCommand::Edit { item_id, edit } => listing::edit(client, item_id, edit).await,
             SellerCommand::Price { item_id, price } => {
                 let edit = ItemEdit { price: Some(price), ..ItemEdit::default() };
-                items::item(&client.edit_detailed_item(item_id, &edit, &DetailsEdit::default()).await?)
+                let edited = client.edit_detailed_item(item_id, &edit, &DetailsEdit::default()).await?;
+                items::item(&edited, client.currency())
             }
             SellerCommand::Units { item_id, delta } => {
                 let units = client.update_units(item_id, delta).await?;

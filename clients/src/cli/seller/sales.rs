@@ -1,10 +1,11 @@
 //! `seller sales` and `seller sale`.
 
+use agora_proto::internal::Currency;
 use serde_json::json;
 
 use crate::cli::failure::CliError;
 use crate::cli::orders::{name_cell, ship_to, state_cells};
-use crate::cli::output::Output;
+use crate::cli::output::{Output, money};
 use crate::cli::paging::{Paging, more};
 use crate::cli::table::{Column, key_values, table};
 use crate::model::{DetailedSale, LineStatus};
@@ -27,18 +28,18 @@ pub(super) async fn list(
         None if sales.is_empty() => "No sales yet.".to_owned(),
         _ => {
             let orders = sales.chunk_by(|a, b| a.sale.purchase_id == b.sale.purchase_id);
-            orders.map(order).collect::<Vec<_>>().join("\n\n")
+            orders.map(|it| order(it, client.currency())).collect::<Vec<_>>().join("\n\n")
         }
     };
     Output::new(human + &more(next.as_deref()), &json!({ "sales": sales, "next_cursor": next }))
 }
 
-pub(super) fn show(sale: &DetailedSale) -> Result<Output, CliError> {
-    Output::new(order(std::slice::from_ref(sale)), sale)
+pub(super) fn show(sale: &DetailedSale, currency: Currency) -> Result<Output, CliError> {
+    Output::new(order(std::slice::from_ref(sale), currency), sale)
 }
 
 /// The lines of one purchase. Its id stays outside the table, where a narrow terminal would split it.
-fn order(lines: &[DetailedSale]) -> String {
+fn order(lines: &[DetailedSale], currency: Currency) -> String {
     use Column::{Left, Right};
     let Some(DetailedSale { sale, ship_to: address, .. }) = lines.first() else { return String::new() };
     let mut heading = vec![
@@ -55,8 +56,8 @@ fn order(lines: &[DetailedSale]) -> String {
     let rows = lines.iter().map(|line| {
         let DetailedSale { sale, state, details, .. } = line;
         let name = name_cell(&sale.name, details);
-        let refund = has_refunds.then(|| paid_back(line).map(|it| it.to_string()).unwrap_or_default());
-        let sold = [sale.item_id.to_string(), name, sale.price.to_string(), sale.quantity.to_string()];
+        let refund = has_refunds.then(|| paid_back(line).map(|it| money(it, currency)).unwrap_or_default());
+        let sold = [sale.item_id.to_string(), name, money(sale.price, currency), sale.quantity.to_string()];
         sold.into_iter().chain(state_cells(state)).chain(refund).collect()
     });
     key_values(&heading) + &table(&columns, rows)

@@ -6,7 +6,7 @@ accounts.min_password_length = {{ int .Values.minPasswordLength }}
 {{- include "agora.shop" . }}
 {{- end }}
 
-{{/* Only the settings that are on, since older images refuse these keys. */}}
+{{/* Only the settings that differ from the defaults, since older images refuse these keys. */}}
 {{- define "agora.shop" -}}
 {{- $installed := include "agora.installedFile" . }}
 {{- range list "publicCatalog" "feedbackNeedsPurchase" }}
@@ -18,6 +18,11 @@ accounts.min_password_length = {{ int .Values.minPasswordLength }}
 {{- if $isOn }}
 {{ $line }}
 {{- end }}
+{{- end }}
+{{- $kept := regexFind "shop.currency = \"[A-Z]{3}" $installed | trunc -3 | default "USD" }}
+{{- $currency := dig "currency" nil (.Values.shop | default dict) | default $kept | upper }}
+{{- if ne $currency "USD" }}
+shop.currency = {{ quote $currency }}
 {{- end }}
 {{- end }}
 

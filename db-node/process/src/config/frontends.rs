@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use agora_proto::internal::Currency;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ClusterConfig, Endpoint, Role};
+use super::{ClusterConfig, Endpoint, Role, is_default};
 
 const ORIGINS_MAX: usize = 256;
 
@@ -22,7 +24,7 @@ impl Default for Accounts {
     }
 }
 
-/// What buyers may do.
+/// The shop's currency, and what buyers may do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
@@ -31,6 +33,21 @@ pub struct Shop {
     pub public_catalog: bool,
     /// A buyer can vote only on items that they bought.
     pub feedback_needs_purchase: bool,
+    /// What all amounts are in. The default is not written, because older processes refuse the key.
+    #[doc(hidden)]
+    #[serde(deserialize_with = "read_currency", serialize_with = "write_currency")]
+    #[serde(skip_serializing_if = "is_default")]
+    pub currency: Currency,
+}
+
+fn read_currency<'de, D: Deserializer<'de>>(value: D) -> Result<Currency, D::Error> {
+    let code = String::deserialize(value)?;
+    let why = || format!("`shop.currency` must be an ISO 4217 code such as \"USD\" or \"EUR\", not {code:?}");
+    Currency::from_code(&code).ok_or_else(|| D::Error::custom(why()))
+}
+
+fn write_currency<S: Serializer>(currency: &Currency, value: S) -> Result<S::Ok, S::Error> {
+    value.serialize_str(currency.code())
 }
 
 impl ClusterConfig {
@@ -95,7 +112,23 @@ mod tests {
         let file: ClusterConfig = toml::from_str(&(text + "[shop]\npublic_catalog = true\n")).unwrap();
         file.validate().unwrap();
         let again: ClusterConfig = toml::from_str(&file.to_toml().unwrap()).unwrap();
-        assert_eq!(again.shop, Shop { public_catalog: true, feedback_needs_purchase: false });
+        assert_eq!(
+            again.shop,
+            Shop { public_catalog: true, feedback_needs_purchase: false, ..Shop::default() }
+        );
+        assert!(again.shop.currency.code() == "USD" && !again.to_toml().unwrap().contains("currency"));
+    }
+
+    #[test]
+    fn the_currency_is_an_iso_code_in_either_case_and_survives_a_rewrite() {
+        let text = cluster().to_toml().unwrap();
+        let with = |code| toml::from_str::<ClusterConfig>(&format!("{text}[shop]\ncurrency = \"{code}\"\n"));
+        let released = crate::ClusterFile::from(with("jpy").unwrap());
+        assert!(ClusterConfig::from(&released).to_toml().unwrap().contains("currency = \"JPY\""));
+        for wrong in ["EUO", "euro", "€", ""] {
+            let error = with(wrong).unwrap_err().to_string();
+            assert!(error.contains("`shop.currency` must be an ISO 4217 code"), "{error}");
+        }
     }
 
     #[test]

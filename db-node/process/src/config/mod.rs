@@ -75,7 +75,7 @@ pub struct ClusterConfig {
     /// The password policy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub accounts: Accounts,
-    /// What buyers may do.
+    /// The shop's currency, and what buyers may do.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shop: Shop,
     /// The database nodes' history store.

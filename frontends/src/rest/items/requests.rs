@@ -49,7 +49,7 @@ pub struct NewItem {
     #[schema(value_type = String)]
     #[serde(deserialize_with = "condition")]
     condition: Condition,
-    /// The price of a unit in dollars, with at most two decimals.
+    /// The price of a unit in the shop's currency, with at most two decimals.
     #[schema(value_type = String, example = "12.34")]
     #[serde(deserialize_with = "price")]
     price: Cents,
@@ -143,7 +143,7 @@ fn price<'de, D: Deserializer<'de>, T: From<Cents>>(field: D) -> Result<T, D::Er
 #[serde(deny_unknown_fields)]
 #[schema(as = NewPrice)]
 pub struct ItemEdit {
-    /// The price of a unit in dollars, with at most two decimals.
+    /// The price of a unit in the shop's currency, with at most two decimals.
     #[schema(value_type = String, required = false, example = "12.34")]
     #[serde(default, deserialize_with = "price")]
     price: Option<Cents>,
