@@ -91,6 +91,41 @@ async fn a_column_that_may_be_the_price_stops_the_import_until_it_is_mapped() {
 }
 
 #[tokio::test]
+async fn a_file_in_another_currency_than_the_shops_is_refused_unless_that_is_overridden() {
+    let file = b"Title,Price,Currency,Stock\nTea,2980,JPY,3";
+    // A frontend that names no currency sells in USD.
+    for (listing, shop) in [(page(&[]), "USD"), (page(&[]).in_currency("EUR"), "EUR")] {
+        for flags in [&[][..], &["--skip-invalid"], &["--update"]] {
+            let (code, error, writes) = import(file, flags, vec![listing.clone()]).await;
+            assert_eq!((code, &error["error"]["code"], writes.len()), (2, &json!("invalid_file"), 0));
+            let detail = error["error"]["problems"][0]["detail"].as_str().unwrap();
+            assert!(
+                [shop, "shop.currency", "--ignore-currency"].iter().all(|it| detail.contains(it)),
+                "{detail}"
+            );
+        }
+    }
+    for (flags, shop) in [(&[][..], "JPY"), (&["--ignore-currency"], "EUR")] {
+        let created = Step::status(201, r#"{"item_id":"3-1","quantity":3}"#);
+        let steps = vec![page(&[]).in_currency(shop), created, page(&[mug("2980.00", 3)])];
+        let (code, _, writes) = import(file, flags, steps).await;
+        assert_eq!((code, &body(&writes[0])["price"]), (0, &json!("2980.00")));
+    }
+}
+
+#[tokio::test]
+async fn a_dry_run_needs_neither_a_login_nor_a_shop() {
+    let file = b"Title,Price,Category,Stock\nTea,47.00 BGN,Teas,3";
+    let anonymous = Step::problem(401, "missing_token", "log in");
+    assert_eq!(import(file, &["--dry-run"], vec![anonymous.clone()]).await.0, 2);
+    let (code, report, _) = import(file, &["--dry-run"], vec![anonymous.in_currency("BGN")]).await;
+    assert_eq!((code, &report["notes"]), (0, &json!([])));
+    let (code, report, _) = import(file, &["--dry-run"], vec![Step::Close]).await;
+    let note = "Prices are in BGN. The shop's currency could not be checked.";
+    assert_eq!((code, &report["notes"]), (0, &json!([note])));
+}
+
+#[tokio::test]
 async fn a_row_that_the_server_refuses_is_named() {
     let steps = vec![page(&[]), Step::problem(422, "invalid_field", "category 3 has another name")];
     let (code, error, _) = import(b"name,category,category_name,price,qty\nMug,3,Cups,5,1", &[], steps).await;

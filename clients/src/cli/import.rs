@@ -5,8 +5,10 @@ mod apply;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use agora_catalog::{Import, ImportOptions, Listings, LongNames, Offer, Update, typed};
+use agora_proto::internal::Currency;
 use agora_proto::limits::UNITS_MAX;
 use clap::Args;
 use serde_json::{Value, json};
@@ -17,9 +19,12 @@ use super::output::{Output, note};
 use super::paging::Paging;
 use super::prompt::{ask_line, until_valid};
 use super::table::printable;
-use crate::{ItemId, SellerClient};
+use crate::model::Page;
+use crate::{Error, ItemId, SellerClient};
 
 const FILE_MEBIBYTES: u64 = 64;
+/// A dry run works without a shop, so it does not wait long for one.
+const ASK_CURRENCY_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(super) struct ImportArguments {
@@ -34,6 +39,9 @@ pub(super) struct ImportArguments {
     /// Import the valid rows, and list the others
     #[arg(long)]
     skip_invalid: bool,
+    /// Take the amounts as they are, even if the file names another currency than the shop's
+    #[arg(long)]
+    ignore_currency: bool,
     /// The stock of rows that give none, as in many shops' exports; asked for on a terminal
     #[arg(long, value_name = "N")]
     default_quantity: Option<u64>,
@@ -56,6 +64,7 @@ impl ImportArguments {
         options.long_names = if self.truncate { LongNames::Truncate } else { LongNames::Refuse };
         options.skip_invalid = self.skip_invalid;
         options.default_quantity = self.default_quantity;
+        options.ignore_currency = self.ignore_currency;
         options.update = self.update;
         options.map = self.map.clone();
         options.encoding = self.encoding.clone();
@@ -86,8 +95,14 @@ impl ImportArguments {
 
     pub async fn run(self, client: &SellerClient) -> Result<Output, CliError> {
         let mut import = *self.import;
-        let listed =
-            if self.dry_run && !self.update { Vec::new() } else { listed(client, Paging::default()).await? };
+        let (listed, currency) = match self.dry_run && !self.update {
+            true if import.names_currency() => (Vec::new(), ask_currency(client).await),
+            true => (Vec::new(), None),
+            false => (listed(client, Paging::default()).await?, Some(client.currency())),
+        };
+        import.check_currency(currency);
+        // Comparing prices in another currency would only add misleading problems.
+        require_usable(&mut import)?;
         let mut before = Listings::default();
         listed.iter().for_each(|(id, item, details)| before.insert(*id, item, details));
         let (updates, skipped) = if self.update {
@@ -166,6 +181,13 @@ impl Report {
         json["problem_count"] = count.into();
         Output { human: lines.join("\n"), json }
     }
+}
+
+/// The shop's currency, if a frontend answers. Even its refusal of a call without a login names the currency.
+async fn ask_currency(client: &SellerClient) -> Option<Currency> {
+    let visitor = client.sibling().with_deadline(ASK_CURRENCY_WITHIN);
+    let answer = visitor.categories(&Page::default()).await;
+    matches!(answer, Ok(_) | Err(Error::Refused { .. })).then(|| visitor.currency())
 }
 
 /// `None` if the answer is empty.

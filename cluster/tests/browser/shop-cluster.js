@@ -20,6 +20,7 @@ export async function startShop({
   approvalRate = 1,
   isPublic = false,
   answerWithinMs = PATIENT_MS,
+  currency = "",
 } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "agora-shop-"));
   const [config, data] = ["cluster.toml", "data"].map((name) => join(directory, name));
@@ -36,6 +37,7 @@ export async function startShop({
   if (tls)
     tables.push((await agora("init", "--tls", join(directory, "tls"))).stdout.match(/\[tls]\n(.+\n)+/)[0]);
   if (isPublic) tables.push((await agora("init", "--shop")).stdout.match(/\[shop]\n(.+\n)+/)[0]);
+  else if (currency) tables.push(`[shop]\ncurrency = "${currency}"`);
   await writeFile(config, ['cluster = "shop"', `data = "${data}"`, ...tables].join("\n"));
   const launcher = await startAgora(["up", "--json", "--config", config], /"ready"/);
   const urls = JSON.parse(launcher.line);

@@ -28,6 +28,8 @@ struct ImportOptions {
     truncate: bool,
     #[serde(deserialize_with = "boolean")]
     skip_invalid: bool,
+    #[serde(deserialize_with = "boolean")]
+    ignore_currency: bool,
     #[serde(deserialize_with = "quantity")]
     default_quantity: Option<u64>,
     #[serde(deserialize_with = "string")]
@@ -40,6 +42,7 @@ impl From<ImportOptions> for catalog::ImportOptions {
         let mut options = Self::default();
         options.long_names = if query.truncate { LongNames::Truncate } else { LongNames::Refuse };
         options.skip_invalid = query.skip_invalid;
+        options.ignore_currency = query.ignore_currency;
         options.default_quantity = query.default_quantity;
         options.encoding = query.encoding;
         options.map = query.map;
@@ -95,6 +98,8 @@ pub struct ImportProblem {
     params(
         ("truncate" = Option<bool>, Query, description = "Cut names to 32 characters instead of refusing them"),
         ("skip_invalid" = Option<bool>, Query, description = "Plan the valid rows, and list the others as problems"),
+        ("ignore_currency" = Option<bool>, Query,
+            description = "Take the amounts as they are, even if the file names another currency than the shop's"),
         ("default_quantity" = Option<u64>, Query, description = "The stock of rows that give none",
             minimum = 0, maximum = 1_000_000_000),
         ("encoding" = Option<String>, Query, description = "A label such as `windows-1250`, instead of detection"),
@@ -121,10 +126,12 @@ pub async fn plan_import(
     // A rejected upload is drained, so that its sender sees the response instead of a reset.
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
     let ((caller, permit), file, options) = (admitted?, file?, query.parse::<ImportOptions>()?.into());
+    let currency = context.shop.currency;
     let listed = listed(&context.extend_deadline(), caller.user.id).await?;
     let planning = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let import = Import::read(&file, &options).map_err(Problem::malformed)?;
+        let mut import = Import::read(&file, &options).map_err(Problem::malformed)?;
+        import.check_currency(Some(currency));
         Ok(Json(ImportPlan::new(import, &listed)).into_response())
     });
     planning.await.map_err(|_| Problem::internal())?

@@ -19,6 +19,7 @@ const COLUMNS = {
   title: "Title",
   price: "Price",
   sale_price: "Sale price",
+  on_sale: "Sale yes/no",
   sale_starts: "Sale start",
   sale_ends: "Sale end",
   currency: "Currency",
@@ -38,6 +39,7 @@ const IGNORED = "Columns to ignore";
 const FLAGS = {
   "--truncate": "“Cut names”",
   "--skip-invalid": "“Skip rows with problems”",
+  "--ignore-currency": "“Ignore the file’s currency”",
   "--default-quantity": "“Default quantity”",
   "--encoding": "“Encoding”",
   "--map": "“Choose columns”",
@@ -61,6 +63,7 @@ export function optionFields() {
     ),
     checkbox("Skip rows with problems", "skip_invalid"),
     checkbox("Cut names to 32 characters", "truncate"),
+    checkbox("Ignore the file’s currency", "ignore_currency"),
     h(
       "details",
       {},
@@ -75,7 +78,8 @@ export function optionFields() {
 /** @param {Record<string, string>} values */
 export function readOptions(values) {
   const query = new URLSearchParams();
-  for (const flag of ["truncate", "skip_invalid"]) if (values[flag]) query.set(flag, "true");
+  for (const flag of ["truncate", "skip_invalid", "ignore_currency"])
+    if (values[flag]) query.set(flag, "true");
   if (values.default_quantity.trim())
     query.set("default_quantity", String(count(values, "default_quantity")));
   if (values.encoding.trim()) query.set("encoding", values.encoding.trim());

@@ -1,13 +1,14 @@
 //! The currencies that a price, a header or a cell can name. Amounts are never converted.
 
+use agora_proto::internal::Currency;
+
 use crate::digits::ascii_digits;
 
-/// Each currency's code, then its signs, in upper case. A shared sign alone stands for the first that has it.
+/// The currencies that have signs: the code, then the signs, in upper case. A shared sign alone stands for the first that has it.
 const CURRENCIES: &[&[&str]] = &[
     &["USD", "US$", "$"],
     &["EUR", "€"],
     &["GBP", "£"],
-    &["CHF"],
     &["JPY", "¥", "円"],
     &["INR", "₹"],
     &["AUD", "AU$", "A$", "$"],
@@ -32,11 +33,12 @@ const CURRENCIES: &[&[&str]] = &[
     // None of the crowns is the likely one, so their sign stands for itself.
     &["KR"],
     &["DKK", "KR"],
+    &["ISK", "KR"],
     &["NOK", "KR"],
     &["SEK", "KR"],
 ];
 
-/// Further currencies that are written with `$`. Only a currency column can name them.
+/// Further currencies that are written with `$`.
 const DOLLARS: &str =
     "ARS BBD BMD BND BRL BSD BZD CLP COP CUP DOP FJD GYD JMD KYD LRD MOP NAD SBD SRD TTD TWD UYU XCD";
 /// Signs and codes, each with its names in the singular and without spaces.
@@ -68,18 +70,32 @@ const NAMES: [(&str, &str); 24] = [
 ];
 /// After these words, `ft` is a foot and no forint.
 const BEFORE_FEET: [&str; 8] = ["PER", "SQ", "SQUARE", "CU", "CUBIC", "LIN", "LINEAR", "BOARD"];
+/// Codes that are also words or units, as in `Price per cup` and `Top price`.
+const WORDS: [&str; 14] =
+    ["ALL", "AMD", "BAM", "BOB", "COP", "CUP", "GEL", "KGS", "MAD", "MOP", "PEN", "PHP", "SOS", "TOP"];
 
-/// The first code or sign in a price or a header. It must be a word of its own, or `Country` would name the lira.
+/// The first code or sign in a price. It must be a word of its own, or `Country` would name the lira.
 pub fn sign(text: &str) -> Option<&'static str> {
+    find_sign(text, |_| true)
+}
+
+/// Like [`sign`], for a header or other prose. There, a code that is also a word must be in capitals, and no unit.
+pub fn sign_in_text(text: &str) -> Option<&'static str> {
+    find_sign(text, |code| !WORDS.contains(&code) || text.contains(code))
+}
+
+fn find_sign(text: &str, is_meant: impl Fn(&str) -> bool) -> Option<&'static str> {
     let text = ascii_digits(text).to_uppercase().replace('/', " PER ");
     let mut previous = "";
     let words = text.split(|c: char| c.is_whitespace() || (c.is_ascii() && !c.is_alphabetic() && c != '$'));
     words.filter(|word| !word.is_empty()).find_map(|word| {
-        if BEFORE_FEET.contains(&std::mem::replace(&mut previous, word)) && word == "FT" {
+        let before = std::mem::replace(&mut previous, word);
+        if (word == "FT" && BEFORE_FEET.contains(&before)) || (before == "PER" && WORDS.contains(&word)) {
             return None;
         }
         let word = word.rsplit_once("PRICE").map_or(word, |(_, rest)| rest);
-        CURRENCIES.iter().copied().flatten().copied().find(|sign| *sign == word)
+        let sign = CURRENCIES.iter().copied().flatten().copied().find(|sign| *sign == word);
+        sign.or_else(|| Currency::from_code(word).map(Currency::code)).filter(|sign| is_meant(sign))
     })
 }
 
@@ -105,5 +121,5 @@ pub fn parse(cell: &str) -> Result<String, String> {
     if cell.len() == 3 && cell.bytes().all(|byte| byte.is_ascii_alphabetic()) {
         return Ok(cell.to_ascii_uppercase());
     }
-    sign(cell).map(String::from).ok_or_else(|| "not a currency code like USD".into())
+    sign_in_text(cell).map(String::from).ok_or_else(|| "not a currency code like USD".into())
 }

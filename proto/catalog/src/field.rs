@@ -48,6 +48,8 @@ pub enum Field {
     Tracker,
     InStock,
     SalePrice,
+    /// Whether the sale price applies.
+    OnSale,
     SaleStarts,
     SaleEnds,
 }
@@ -55,7 +57,7 @@ pub enum Field {
 pub const FIELD_COUNT: usize = Field::SaleEnds as usize + 1;
 
 /// The fields that users can name. The classic six come first.
-const NAMED: [(Field, &str); 20] = [
+const NAMED: [(Field, &str); 21] = [
     (Field::Name, "name"),
     (Field::Category, "category"),
     (Field::Keywords, "keywords"),
@@ -74,6 +76,7 @@ const NAMED: [(Field, &str); 20] = [
     (Field::Status, "status"),
     (Field::Currency, "currency"),
     (Field::SalePrice, "sale_price"),
+    (Field::OnSale, "on_sale"),
     (Field::SaleStarts, "sale_starts"),
     (Field::SaleEnds, "sale_ends"),
 ];
@@ -110,6 +113,7 @@ const COMMON: &Synonyms = &[
     (Field::Condition, "itemcondition googleshoppingcondition"),
     (Field::Price, "variantprice regularprice sellingprice retailprice listprice priceeach saleprice"),
     (Field::SalePrice, "saleprice specialprice"),
+    (Field::OnSale, "onsale isonsale onsaleyn onsaleyesno onsale01 saleactive saleenabled"),
     (
         Field::SaleStarts,
         "salestarts salestart salestartdate datesalepricestarts specialpricefromdate specialfromdate",
@@ -136,6 +140,10 @@ const COMMON: &Synonyms = &[
     (Field::ImageUrl, "imagesrc productimageurl imagelink images image picture photo assets"),
     (Field::VariantImage, "variantimage variantimageurl variantassets"),
 ];
+
+/// The headers of a variant's options in a plain list, which may be followed by a number.
+const OPTIONS: &str = "color colour size variant variantname varianttitle variantvalue variation variationname \
+                       variationtitle variationvalue option optionvalue";
 
 const SHOPIFY: &Synonyms =
     &[(Field::Handle, "handle urlhandle"), (Field::Tracker, "variantinventorytracker inventorytracker")];
@@ -192,7 +200,8 @@ impl Layout {
             Layout::Shopify => is_numbered("option"),
             Layout::WooCommerce => is_numbered("attribute"),
             Layout::Magento | Layout::Other => {
-                is_numbered("option") || ["color", "colour", "size", "variant"].contains(&header)
+                let unnumbered = header.trim_end_matches(|c: char| c.is_ascii_digit());
+                is_numbered("option") || OPTIONS.split(' ').any(|known| known == unnumbered)
             }
         }
     }
@@ -255,6 +264,7 @@ pub fn normalized(header: &str) -> String {
     }
     let letters = header.chars().filter(|c| c.is_alphanumeric()).collect::<String>().to_lowercase();
     // Elsewhere, such a word may be a unit, as in `Size (ft)`.
-    let sign = letters.contains("price").then(|| currency::sign(header)).flatten().unwrap_or_default();
+    let sign =
+        letters.contains("price").then(|| currency::sign_in_text(header)).flatten().unwrap_or_default();
     letters.strip_suffix(&sign.to_lowercase()).unwrap_or(&letters).to_owned()
 }

@@ -61,12 +61,16 @@ impl Header {
             }
         }
         let layout = layout.unwrap_or_else(|| layout_of(&names, &columns, options));
-        // A dismissed column still tells the layout, but no field.
-        (0..width).filter(|at| dismissed[*at]).for_each(|at| names[at].clear());
+        // A dismissed column still tells the layout, but no field. Nor does any field hold percentages.
+        (0..width)
+            .filter(|at| dismissed[*at] || row.cell(*at).contains('%'))
+            .for_each(|at| names[at].clear());
         for (field, synonym) in layout.synonyms().filter(|_| options.scope == Scope::AllFields) {
             if let Some(at) = names.iter().position(|name| name == synonym)
                 && columns[at].is_none()
                 && !map.drops(field)
+                // Without a sale price, `On sale` may as well be a status.
+                && (field != Field::OnSale || columns.contains(&Some(Field::SalePrice)))
                 && (field.has_many_columns() || !(map.chooses(field) || columns.contains(&Some(field))))
             {
                 columns[at] = Some(field);

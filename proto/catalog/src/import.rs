@@ -3,6 +3,7 @@
 use std::mem::take;
 
 use agora_proto::common::ItemId;
+use agora_proto::internal::Currency;
 use agora_proto::limits::UNITS_MAX;
 use encoding_rs::Encoding;
 
@@ -11,11 +12,13 @@ use crate::findings::Findings;
 use crate::header::Header;
 use crate::mapping::Map;
 use crate::merge::Merger;
+use crate::pricing::FileCurrency;
 use crate::rows::{RowReader, is_well_formed};
 use crate::sheet::Sheet;
 use crate::survey::Survey;
 use crate::{
-    ItemDetails, Listings, NewItem, Offer, Problem, Update, encoding, magento, split_prices, suspects, update,
+    ItemDetails, Listings, NewItem, Offer, Problem, Update, currency, encoding, magento, split_prices,
+    suspects, update,
 };
 
 /// What to do about a name that is too long.
@@ -47,6 +50,9 @@ pub struct ImportOptions {
     /// The limit on the details of all offers, 256 by default. Each variant repeats its product's description, so
     /// they can far exceed the file.
     pub details_mebibytes: usize,
+    /// [`Import::check_currency`] passes a file in any currency.
+    #[doc(hidden)]
+    pub ignore_currency: bool,
     pub(crate) scope: Scope,
 }
 
@@ -60,6 +66,7 @@ impl Default for ImportOptions {
             skip_invalid: false,
             update: false,
             details_mebibytes: 256,
+            ignore_currency: false,
             scope: Scope::AllFields,
         }
     }
@@ -78,6 +85,8 @@ pub struct Import {
     findings: Findings,
     /// The notes on the file as a whole.
     summary: Vec<String>,
+    currency: Option<FileCurrency>,
+    currency_note: Option<String>,
     options: ImportOptions,
 }
 
@@ -139,9 +148,11 @@ impl Import {
                 ));
             }
         }
-        let foreign = reader.pricing.currency.filter(|code| code != "USD");
-        self.summary
-            .extend(foreign.map(|code| format!("Prices in {code} are read as dollars, not converted.")));
+        self.currency = reader.pricing.currency;
+        // This note is for callers that never check the currency.
+        let foreign = self.currency.as_ref().map(|it| &it.code).filter(|code| *code != "USD");
+        self.currency_note =
+            foreign.map(|code| format!("Prices in {code} are read as dollars, not converted."));
         self.summary.extend(merger.notes(sheet));
         self.summary.extend((self.truncated > 0).then(|| format!("Names truncated: {}.", self.truncated)));
         self.offers = merger.offers;
@@ -160,6 +171,36 @@ impl Import {
         Some(format!(
             "Read as {name}. If \"{word:.64}\" looks wrong, save the file as CSV in UTF-8{or_option}."
         ))
+    }
+
+    /// Whether any price, header or currency column names a currency.
+    #[doc(hidden)]
+    pub fn names_currency(&self) -> bool {
+        self.currency.is_some()
+    }
+
+    /// Makes the whole file unusable if it names another currency than the shop's. `None` is an unknown shop.
+    #[doc(hidden)]
+    pub fn check_currency(&mut self, shop: Option<Currency>) {
+        let Some(FileCurrency { code, signs }) = &self.currency else { return };
+        let Some(shop) = shop else {
+            self.currency_note =
+                Some(format!("Prices are in {code}. The shop's currency could not be checked."));
+            return;
+        };
+        let foreign = signs.iter().filter(|(sign, _)| !currency::has_sign(shop.code(), sign));
+        self.currency_note = None;
+        let Some(row) = foreign.map(|(_, row)| *row).min() else { return };
+        if self.options.ignore_currency {
+            self.currency_note = Some(format!("Prices in {code} are read as {shop}, not converted."));
+            return;
+        }
+        let detail = format!(
+            "the prices are in {code}, but this shop sells in {shop} (shop.currency in its cluster file); convert \
+             them, or only if the same numbers are right in {shop}, use --ignore-currency"
+        );
+        self.findings.report(row, Field::Currency, detail);
+        self.findings.is_fatal = true;
     }
 
     /// Whether the offers may be imported: there are no problems, or only in rows that may be left out.
@@ -187,7 +228,13 @@ impl Import {
     pub fn notes(&self) -> Vec<String> {
         let ignored = self.ignored_columns.join(", ");
         let ignored = (!ignored.is_empty()).then(|| format!("Columns ignored: {ignored}."));
-        self.summary.iter().cloned().chain(self.findings.notes()).chain(ignored).collect()
+        self.currency_note
+            .iter()
+            .chain(&self.summary)
+            .cloned()
+            .chain(self.findings.notes())
+            .chain(ignored)
+            .collect()
     }
 
     /// Drops the offers that are listed already, and returns their number. One that is listed in another form

@@ -37,6 +37,7 @@ mod suspects;
 mod tests;
 pub mod typed;
 mod update;
+mod words;
 
 pub use catalog::Catalog;
 pub use details::ItemDetails;

@@ -1,7 +1,8 @@
-//! Finds the rows of a Magento export that are no items.
+//! Magento's exports: which rows are no items, and the paths of categories.
 
 use std::collections::{HashMap, HashSet};
 
+use crate::cells::LIST_MAX;
 use crate::field::{Field, Layout, normalized};
 use crate::header::Header;
 use crate::sheet::{Row, Sheet};
@@ -10,6 +11,19 @@ use crate::status::{self, Status};
 const PARENTS: [&str; 3] = ["configurable", "grouped", "bundle"];
 
 const OTHER_KINDS: [&str; 4] = ["simple", "virtual", "downloadable", "giftcard"];
+
+pub const DEFAULT_ROOT: &str = "Default Category";
+
+/// The names in paths such as `Default Category/Gear,Default Category/Gear/Bags`, without the store's root category.
+pub fn categories(cell: &str) -> Vec<String> {
+    // A backslash protects a separator in a name.
+    let cell = cell.replace("\\,", "\0").replace("\\/", "\u{1}");
+    let paths = || cell.split(',').map(str::trim).take(LIST_MAX);
+    let roots = HashSet::<_>::from_iter(paths().filter_map(|path| Some(path.split_once('/')?.0)));
+    let below_root = paths().filter(|path| *path != DEFAULT_ROOT && !roots.contains(path));
+    let names = below_root.flat_map(|path| path.split_once('/').map_or(path, |(_, rest)| rest).split('/'));
+    names.take(LIST_MAX).map(|name| name.trim().replace('\0', ",").replace('\u{1}', "/")).collect()
+}
 
 /// Whether a file without Magento's telltale headers has its product types. Other lists have categories there.
 pub fn has_product_types(sheet: &Sheet, header: &Header) -> bool {
@@ -69,6 +83,25 @@ impl Magento {
             self.disabled_variants
                 .contains(cell(Field::Sku))
                 .then_some("Variants of disabled products left out")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn any_names_are_read_back_from_their_paths() {
+        let mut random = StdRng::seed_from_u64(1);
+        for _ in 0..1_000 {
+            let mut name =
+                || String::from_iter((0..4).map(|_| *['a', 'é', ',', '/'].choose(&mut random).unwrap()));
+            let names = [name(), name(), name()];
+            let [a, b, c] = names.each_ref().map(|name| name.replace(',', "\\,").replace('/', "\\/"));
+            assert_eq!(categories(&format!("Root/{a}/{b},Root,Root/{c}")), names);
         }
     }
 }

@@ -50,10 +50,11 @@ impl<'a> Map<'a> {
         self.fields.iter().any(|(mapped, _)| *mapped == field)
     }
 
-    /// Whether the user has chosen not to read this field. The dates of a sale go with its price.
+    /// Whether the user has chosen not to read this field. The flag and the dates of a sale go with its price.
     pub fn drops(&self, field: Field) -> bool {
         self.fields.contains(&(field, ""))
-            || (matches!(field, Field::SaleStarts | Field::SaleEnds) && self.drops(Field::SalePrice))
+            || (matches!(field, Field::OnSale | Field::SaleStarts | Field::SaleEnds)
+                && self.drops(Field::SalePrice))
     }
 
     /// Whether the user has dismissed each cell of a header row.

@@ -1,38 +1,52 @@
 //! Finds the price at which a row sells today, and checks that all rows have one currency.
 
+use std::collections::BTreeMap;
+
 use agora_proto::Cents;
 
 use crate::date::{self, Date};
 use crate::field::{Field, Layout};
 use crate::findings::{Findings, quoting};
 use crate::header::Header;
-use crate::mapping::{flag, ignore_flag};
+use crate::mapping::flag;
 use crate::sheet::Row;
-use crate::{cells, currency, typed};
+use crate::survey::Survey;
+use crate::{cells, currency, typed, words};
 
 /// The field at fault, and what is wrong with it.
 type Fault = (Field, String);
 
 pub struct Pricing<'a> {
     header: &'a Header,
+    survey: &'a Survey,
     today: Date,
     /// The currency signs in the headers of the price and of the sale price.
     header_signs: [Option<&'static str>; 2],
-    /// The code of the first currency that the file names.
-    pub currency: Option<String>,
+    pub currency: Option<FileCurrency>,
+}
+
+/// The currency that a file names.
+pub struct FileCurrency {
+    /// The code of the first sign.
+    pub code: String,
+    /// Each sign or code, with its first row. A file with only `$` suits a shop in any dollar.
+    pub signs: BTreeMap<String, usize>,
 }
 
 impl<'a> Pricing<'a> {
-    pub fn new(header: &'a Header) -> Self {
-        let header_signs =
-            [Field::Price, Field::SalePrice].map(|field| currency::sign(header.cell(&header.row, field)));
-        Pricing { header, today: Date::today(), header_signs, currency: None }
+    pub fn new(header: &'a Header, survey: &'a Survey) -> Self {
+        let header_signs = [Field::Price, Field::SalePrice]
+            .map(|field| currency::sign_in_text(header.cell(&header.row, field)));
+        Pricing { header, survey, today: Date::today(), header_signs, currency: None }
     }
 
     /// Takes the currency from a row of units.
     pub fn read_units(&mut self, row: &Row) {
-        let sign = self.header_signs[0].or(currency::sign(self.header.cell(row, Field::Price)));
-        self.currency = sign.map(|sign| currency::code(sign).to_owned());
+        let sign = self.header_signs[0].or(currency::sign_in_text(self.header.cell(row, Field::Price)));
+        self.currency = sign.map(|sign| FileCurrency {
+            code: currency::code(sign).to_owned(),
+            signs: [(sign.to_owned(), row.number)].into(),
+        });
     }
 
     pub fn is_free(&self, row: &Row) -> bool {
@@ -58,30 +72,54 @@ impl<'a> Pricing<'a> {
     fn choose(&self, row: &Row) -> Result<(Field, Option<&'static str>), Fault> {
         let header = self.header;
         let [regular, sale] = [Field::Price, Field::SalePrice].map(|field| header.cell(row, field));
-        let ignore = |field| ignore_flag(header.cell(&header.row, field));
         if !header.has(Field::SalePrice) {
-            // The dates can only be those of the file's one price.
-            let Some(field) = self.date_excluding_today(row)? else { return Ok((Field::Price, None)) };
+            // The flag and the dates can only be those of the file's one price.
+            let Some(field) = self.excluding_sale(row)? else { return Ok((Field::Price, None)) };
             let why =
-                format!("excludes today, and the row has no other price; add one, or use {}", ignore(field));
-            return Err((field, quoting(header.cell(row, field), &why)));
+                "rules out the sale, and the row has no other price; add a column with the regular price";
+            return Err((field, quoting(header.cell(row, field), why)));
         }
-        if sale.is_empty() {
+        if sale.is_empty() || words::is_no_amount(sale) {
             return Ok((Field::Price, None));
         }
-        if self.date_excluding_today(row)?.is_some() {
-            return Ok((Field::Price, Some("Sale prices ignored, since their dates exclude today")));
+        if typed::price(sale) == Ok(Cents(0)) {
+            return Ok((Field::Price, Some("Sale prices of 0 read as no sale")));
         }
-        match (cells::price(regular), cells::price(sale)) {
-            (Ok(regular), Ok(sale)) if sale > regular && header.layout.is_shop_export() => {
-                Ok((Field::Price, Some("Sale prices ignored, since they exceed the regular price")))
+        let remark = match (self.excluding_sale(row)?, cells::price(regular), cells::price(sale)) {
+            (Some(Field::OnSale), ..) => "Sale prices ignored, since their rows are not marked as on sale",
+            (Some(_), ..) => "Sale prices ignored, since their dates exclude today",
+            (None, Ok(regular), Ok(sale)) if sale > regular => {
+                if !header.layout.is_shop_export() {
+                    return Err((Field::SalePrice, self.exceeds(sale, regular)));
+                }
+                "Sale prices ignored, since they exceed the regular price"
             }
-            (Ok(regular), Ok(sale)) if sale > regular => {
-                let read = flag(Field::Price, header.cell(&header.row, Field::SalePrice));
-                let why = format!("{sale} exceeds the price of {regular}; to sell at it, use {read}");
-                Err((Field::SalePrice, format!("{why}, or else use {}", ignore(Field::SalePrice))))
+            _ => return Ok((Field::SalePrice, Some("Sale prices used"))),
+        };
+        Ok((Field::Price, Some(remark)))
+    }
+
+    /// A flag changes the price of every row, so it is advised only if every row has this fault.
+    fn exceeds(&self, sale: Cents, regular: Cents) -> String {
+        let why = format!("{sale} exceeds the price of {regular}; correct or clear this cell");
+        if !self.survey.sale_always_exceeds {
+            return why;
+        }
+        let read = flag(Field::Price, self.header.cell(&self.header.row, Field::SalePrice));
+        format!("{why}, or if this column is what buyers pay, use {read}")
+    }
+
+    /// The field by which the row's sale does not apply today, if there is one. An empty flag is an unticked box.
+    fn excluding_sale(&self, row: &Row) -> Result<Option<Field>, Fault> {
+        let cell = self.header.cell(row, Field::OnSale);
+        let applies =
+            if cell.is_empty() { Some(!self.header.has(Field::OnSale)) } else { words::yes_or_no(cell) };
+        match applies {
+            Some(true) => self.date_excluding_today(row),
+            Some(false) => Ok(Some(Field::OnSale)),
+            None => {
+                Err((Field::OnSale, quoting(cell, "unclear whether the sale price applies; write yes or no")))
             }
-            _ => Ok((Field::SalePrice, Some("Sale prices used"))),
         }
     }
 
@@ -120,14 +158,20 @@ impl<'a> Pricing<'a> {
             (price, self.header_signs[0]),
             (price, self.header_signs[1].filter(|_| price == Field::SalePrice)),
             (price, currency::sign(self.header.cell(row, price))),
+            (
+                Field::Price,
+                currency::sign_in_text(self.header.cell(row, Field::Price)).filter(|_| price != Field::Price),
+            ),
         ];
         for (field, sign) in signs {
             let Some(sign) = sign else { continue };
             let code = currency::code(sign);
-            let first = self.currency.get_or_insert_with(|| code.to_owned());
-            if !currency::has_sign(first, sign) {
-                return Err((field, format!("{code} after {first}; use one currency")));
+            let file =
+                self.currency.get_or_insert_with(|| FileCurrency { code: code.into(), signs: [].into() });
+            if !currency::has_sign(&file.code, sign) {
+                return Err((field, format!("{code} after {}; use one currency", file.code)));
             }
+            file.signs.entry(sign.to_owned()).or_insert(row.number);
         }
         Ok(())
     }
@@ -145,7 +189,9 @@ mod tests {
         let rows = ["6/15/30", "6/14/30", "7/8/30", "2/3/30", "3/9/30"].map(|ends| format!("1,32,24,{ends}"));
         let sheet = Sheet::new(&format!("product_online,price,special_price,sale_ends\n{}", rows.join("\n")));
         let header = Header::find(&sheet, &Map::default(), &ImportOptions::default()).unwrap();
-        let mut pricing = Pricing { today: date::readings("2030-06-15")[0], ..Pricing::new(&header) };
+        let survey = Survey::take(&sheet, &header).unwrap();
+        let mut pricing =
+            Pricing { today: date::readings("2030-06-15")[0], ..Pricing::new(&header, &survey) };
         let prices = header.rows_below(&sheet).map(|row| pricing.read(&row, &mut Findings::default()));
         let [sale, regular] = [2400, 3200].map(|cents| Some(Cents(cents)));
         assert_eq!(Vec::from_iter(prices), [sale, regular, sale, regular, None]);

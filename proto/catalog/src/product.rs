@@ -11,7 +11,7 @@ use crate::findings::Findings;
 use crate::header::Header;
 use crate::sheet::{Row, Sheet};
 use crate::status::{self, Status};
-use crate::{ItemDetails, cells, html};
+use crate::{ItemDetails, cells, html, magento};
 
 /// A longer category or condition cell is invalid anyway.
 const CELL_CHARS: usize = 255;
@@ -196,6 +196,9 @@ impl<'a> Products<'a> {
         let category = if self.has_named_categories { cell(Field::Category) } else { "" };
         let (mut categories, mut tags) = match self.header.layout {
             Layout::WooCommerce => (woocommerce_list(category), woocommerce_list(cell(Field::Tags))),
+            layout if layout == Layout::Magento || category.starts_with(magento::DEFAULT_ROOT) => {
+                (magento::categories(&unescape(category)), cells::list(cell(Field::Tags)))
+            }
             _ => (vec![unescape(category)], cells::list(cell(Field::Tags))),
         };
         for facet in cell(Field::Facets).split('|').take(cells::LIST_MAX) {

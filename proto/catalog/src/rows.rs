@@ -12,10 +12,11 @@ use crate::offer::UNCATEGORIZED;
 use crate::pricing::Pricing;
 use crate::product::{Product, Products, TAGS_LEFT_OUT, TITLES_CUT};
 use crate::sheet::{Row, Sheet};
-use crate::status::Status;
+use crate::status::{self, Status};
 use crate::survey::Survey;
 use crate::{
     Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, currency, html, naming, typed,
+    words,
 };
 
 const TOTALS: [&str; 8] = ["total", "totals", "subtotal", "grandtotal", "sum", "summe", "gesamt", "totale"];
@@ -41,7 +42,7 @@ impl<'a> RowReader<'a> {
         findings: &'a mut Findings,
     ) -> Self {
         let products = Products::new(sheet, header, survey.has_named_categories, findings);
-        let (magento, pricing) = (Magento::survey(sheet, header), Pricing::new(header));
+        let (magento, pricing) = (Magento::survey(sheet, header), Pricing::new(header, survey));
         RowReader { header, survey, options, products, magento, rows_read: 0, pricing, findings }
     }
 
@@ -116,7 +117,7 @@ impl<'a> RowReader<'a> {
         let [price, quantity] = [Field::Price, Field::Quantity].map(|field| self.header.cell(row, field));
         let is_unit = |cell: &str| {
             cell.starts_with(['(', '['])
-                || currency::sign(cell).is_some()
+                || currency::sign_in_text(cell).is_some()
                 || UNITS.contains(&normalized(cell).as_str())
         };
         self.rows_read == 1
@@ -300,14 +301,19 @@ impl<'a> RowReader<'a> {
                 .trim_start_matches('\'')
                 .strip_prefix('-')
                 .is_some_and(|rest| cells::quantity(rest).is_ok());
+        let says_sold_out = status::is_sold_out(&normalized(cell));
         // A variation that shares its parent's stock has no count of its own.
         let is_untracked = cell.is_empty()
+            || says_sold_out
+            || words::is_not_counted(cell)
             || (header.layout == Layout::WooCommerce && cell == "parent")
             || (header.has(Field::Tracker)
                 && header.cell(row, Field::Tracker).is_empty()
                 && (cells::integer(cell) == "0" || is_negative));
         let is_sold_out = is_untracked
-            && (*status == Status::SoldOut || cells::integer(header.cell(row, Field::InStock)) == "0");
+            && (says_sold_out
+                || *status == Status::SoldOut
+                || cells::integer(header.cell(row, Field::InStock)) == "0");
         if is_untracked && !is_sold_out {
             return self.default_quantity(row);
         }

@@ -8,7 +8,7 @@ const TEXT_COLUMNS: [&str; 4] = ["note", "comment", "description", "remark"];
 /// Such headers promise numbers.
 const NUMBER_COLUMNS: &str = "cost price msrp rrp margin tax vat discount weight grams length width height depth \
                               volume qty quantity reorder year rating";
-const TEXT_FIELDS: [Field; 8] = [
+const TEXT_FIELDS: [Field; 9] = [
     Field::Sku,
     Field::Title,
     Field::Description,
@@ -17,6 +17,7 @@ const TEXT_FIELDS: [Field; 8] = [
     Field::Brand,
     Field::SpareCategory,
     Field::Status,
+    Field::OnSale,
 ];
 
 /// A column into which a split price may have pushed a number.

@@ -11,7 +11,7 @@ use crate::sheet::Row;
 const ON_SALE: &str = "1 true yes y on active enabled published publish public live online visible listed \
                        unlisted available forsale onsale instock lowstock backorder onbackorder preorder \
                        both catalog search wahr vrai verdadero";
-const SOLD_OUT: &str = "outofstock soldout";
+const SOLD_OUT: [&str; 2] = ["outofstock", "soldout"];
 const WITHDRAWN: &str = "0 false no n off inactive disabled draft archived unpublished none private pending hidden \
                          offline invisible notvisible unavailable notavailable notforsale discontinued deleted \
                          trash sold falsch faux falso";
@@ -39,6 +39,11 @@ pub fn of_variant(header: &Header, row: &Row, product: &[(usize, Status)]) -> St
     inherited.map(|(_, status)| status.clone()).fold(of(header, row), Status::max)
 }
 
+/// Takes a cell's letters, in lower case.
+pub fn is_sold_out(word: &str) -> bool {
+    SOLD_OUT.contains(&word)
+}
+
 /// What each filled status cell says, with its position.
 pub fn by_column(header: &Header, row: &Row) -> Vec<(usize, Status)> {
     let status = |(at, cell): (usize, &str)| {
@@ -48,7 +53,7 @@ pub fn by_column(header: &Header, row: &Row) -> Vec<(usize, Status)> {
         // WooCommerce's draft is -1, and Magento's disabled product 2. Elsewhere, 2 could mean anything.
         if is_in(WITHDRAWN) || flag == "-1" || (flag == "2" && header.layout.is_shop_export()) {
             Status::Withdrawn
-        } else if is_in(SOLD_OUT) {
+        } else if is_sold_out(&word) {
             Status::SoldOut
         } else if is_in(ON_SALE) {
             Status::OnSale

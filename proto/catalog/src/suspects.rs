@@ -1,6 +1,7 @@
 //! Stops a file whose ignored columns may change what is on sale, or at which price.
 //!
-//! Only headers are judged, and generously: a false alarm costs one `--map`, and a miss sells at a wrong price.
+//! Headers are judged generously: a false alarm costs one `--map`, and a miss sells at a wrong price. For the same
+//! reason, the advice never offers to read a deduction or a flag as a price, nor to dismiss what plainly limits a sale.
 
 use crate::currency;
 use crate::field::{Field, Layout, normalized};
@@ -19,6 +20,15 @@ const REDUCTION: &str = "*discount* sale saleprice* specialprice* savings promo*
 const MAYBE_REDUCTION: &str = "special disc markdown*";
 const NO_REDUCTION: &str =
     "attribute feature features instructions description body text brake* count number size";
+/// Beside a reduction and a price, these words make it an amount off the price, or the price without that.
+const DEDUCTION: &str = "reduction savings off rebate coupon percent* pct before without";
+const DEDUCTED: &str = "after with incl*";
+/// The words of a header whose `yes` means that the sale price applies. Any other word may reverse or change that.
+const SALE: &str = "sale promo promotion offer deal special discounted reduced angebot oferta on in im en item \
+                    product currently yes no y n";
+/// These words make a flag of a header that names an amount, as in `Use sale price`.
+const SWITCH: &str = "is has use apply applies applied active aktiv enabled status flag includes";
+const AMOUNT: &str = "price discount";
 const START: &str = "start* from fromdate datefrom validfrom begin* since effective ab von desde début";
 const END: &str = "end ends ending ended enddate dateend to todate dateto validto *until till til *through thru \
                    expir* deadline bis ende hasta";
@@ -46,7 +56,8 @@ const FILLERS: [&str; 8] = ["is", "product", "item", "currently", "yes", "no", "
 /// The starts of normalized headers that shops write, and that set neither an item's price nor its status.
 const HARMLESS: &str = "visibilityincatalog publisheddate publishedat publishedyear datepublished yearpublished \
                         mapenabled hidefromproductpage bundleprice configurablevariationprices unitpricetotal \
-                        unitpricebase unitofsale minsaleqty maxsaleqty useconfig googleshopping";
+                        unitpricebase unitofsale minsaleqty maxsaleqty useconfig googleshopping \
+                        shippingprice deliveryprice";
 const BARE_PRICES: [&str; 5] = ["retail", "net", "gross", "netto", "brutto"];
 
 /// What a header suggests.
@@ -54,7 +65,9 @@ const BARE_PRICES: [&str; 5] = ["retail", "net", "gross", "netto", "brutto"];
 enum Suspicion {
     /// The column could be read as this field.
     Holds(Field),
-    /// An amount or a percentage, which must not be taken for a sale price.
+    /// Says when the file's sale price applies, so it must be read as this field.
+    Limits(Field),
+    /// An amount, a percentage or a condition, which must not be taken for a price.
     Discount,
     /// Marks the rows that are not on sale.
     Withdrawal,
@@ -64,28 +77,54 @@ enum Suspicion {
 pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Findings) {
     let dismissed = map.dismissed(&header.row);
     let is_filled = |field| header.position(field).is_some_and(|at| survey.is_filled(at));
+    let open = Vec::from_iter(header.unknown().filter(|at| survey.is_filled(*at) && !dismissed[*at]));
+    let judge = |at: usize, has_sale| suspicion(header.row.cell(at), header.layout, has_sale);
     // A file's only price may be a sale price too.
     let has_sale =
         is_filled(Field::SalePrice) || is_reduction(&words(header.cell(&header.row, Field::Price)));
-    for at in header.unknown().filter(|at| survey.is_filled(*at) && !dismissed[*at]) {
-        let Some(suspicion) = suspicion(header.row.cell(at), header.layout, has_sale) else { continue };
-        let is_settled = match suspicion {
-            // Whoever names the price column has passed over the others.
-            Suspicion::Holds(Field::Price) => map.chooses(Field::Price),
-            Suspicion::Holds(field) => map.drops(field),
-            Suspicion::Discount => map.drops(Field::SalePrice),
-            Suspicion::Withdrawal => map.drops(Field::Status),
+    // All advice is followed at once, so it must fit a sale price that only other advice will read.
+    let is_sale_price = |at: &usize| matches!(judge(*at, has_sale), Some(Suspicion::Holds(Field::SalePrice)));
+    let has_sale = has_sale || (!map.drops(Field::SalePrice) && open.iter().any(is_sale_price));
+    let is_open = |suspicion: &Suspicion| match *suspicion {
+        // Whoever names the price column has passed over the others.
+        Suspicion::Holds(Field::Price) => !map.chooses(Field::Price),
+        Suspicion::Holds(field) | Suspicion::Limits(field) => !map.drops(field),
+        Suspicion::Discount => !map.drops(Field::SalePrice),
+        Suspicion::Withdrawal => !map.drops(Field::Status),
+    };
+    for at in open {
+        let title = header.title(at);
+        let by_cells = |it| if survey.is_flag(at) { as_flag(it, &title, has_sale) } else { it };
+        let suspicion = match judge(at, has_sale).filter(is_open).map(by_cells).filter(is_open) {
+            // Reading this column would only displace the one that is read.
+            Some(Suspicion::Limits(field)) if header.has(field) => Suspicion::Discount,
+            Some(suspicion) => suspicion,
+            None => continue,
         };
-        if !is_settled {
-            findings.report(header.row.number, header.title(at), advice(suspicion, &header.title(at)));
-        }
+        findings.report(header.row.number, &title, advice(suspicion, &title, has_sale));
+    }
+}
+
+/// What a header suggests, given that its column holds only yes and no. Those may be 1 and 0, like amounts.
+fn as_flag(suspicion: Suspicion, title: &str, has_sale: bool) -> Suspicion {
+    let words = words(title);
+    let is_plain = |word| [SALE, SWITCH, AMOUNT].iter().any(|list| has_any(std::slice::from_ref(word), list));
+    let is_switch = has_any(&words, SWITCH);
+    let marks_sale = words.iter().all(is_plain)
+        && words.first().is_some_and(|word| word != "no")
+        && (is_switch || !has_any(&words, AMOUNT));
+    match suspicion {
+        Suspicion::Holds(Field::Price | Field::SalePrice) if !is_switch => suspicion,
+        Suspicion::Holds(Field::Currency | Field::Status) | Suspicion::Withdrawal => suspicion,
+        _ if has_sale && marks_sale && is_reduction(&words) => Suspicion::Limits(Field::OnSale),
+        _ => Suspicion::Discount,
     }
 }
 
 fn suspicion(title: &str, layout: Layout, has_sale: bool) -> Option<Suspicion> {
     let name = normalized(title);
     // A list may head its prices with no more than their kind or their currency.
-    if BARE_PRICES.contains(&name.as_str()) || currency::sign(title) == Some(&title.to_uppercase()) {
+    if BARE_PRICES.contains(&name.as_str()) || currency::sign_in_text(title) == Some(&title.to_uppercase()) {
         return Some(Suspicion::Holds(Field::Price));
     }
     if name.is_empty() || is_harmless(title, &name, layout) {
@@ -99,12 +138,20 @@ fn suspicion(title: &str, layout: Layout, has_sale: bool) -> Option<Suspicion> {
     // Beside a sale price, a start or an end need not say what it belongs to.
     let may_limit_sale = has_sale && !has(PRICE) && !has(NO_SALE) && (has(START) || has(END));
     let may_be_date = is_reduction || may_limit_sale || (has(PRICE) && has(DATE) && !has(OTHER_PRICE));
+    let is_deduction =
+        has(DEDUCTION) || title.contains('%') || (has("discount") && !name.contains("discountprice"));
+    // A header that states the rate, as in `Price (20% off)`, leaves its cells to the price.
+    let is_deducted = has(DEDUCTED) || (title.contains('%') && title.contains(char::is_numeric));
+    let is_sale_price = is_reduction && has(PRICE) && !has(OTHER_PRICE) && (is_deducted || !is_deduction);
+    let date = if has_sale && is_reduction { Suspicion::Limits } else { Suspicion::Holds };
     Some(match () {
         () if has(CURRENCY) => Suspicion::Holds(Field::Currency),
-        () if may_be_date && has(START) => Suspicion::Holds(Field::SaleStarts),
-        () if may_be_date && (has(END) || has(DATE)) => Suspicion::Holds(Field::SaleEnds),
+        () if may_be_date && has(START) => date(Field::SaleStarts),
+        () if may_be_date && has(END) => date(Field::SaleEnds),
+        () if may_be_date && has(DATE) => Suspicion::Holds(Field::SaleEnds),
         () if has_sale && is(BARE_DATES) => Suspicion::Holds(Field::SaleEnds),
-        () if is_reduction && has(PRICE) => Suspicion::Holds(Field::SalePrice),
+        () if is_sale_price => Suspicion::Holds(Field::SalePrice),
+        () if has(PRICE) && is_reduction => Suspicion::Discount,
         () if has(PRICE) && !has(OTHER_PRICE) => Suspicion::Holds(Field::Price),
         () if is(AVAILABLE) => Suspicion::Holds(Field::Status),
         () if is(UNAVAILABLE) => Suspicion::Withdrawal,
@@ -159,7 +206,7 @@ fn fits(word: &str, pattern: &str) -> bool {
     }
 }
 
-fn advice(suspicion: Suspicion, title: &str) -> String {
+fn advice(suspicion: Suspicion, title: &str, has_sale: bool) -> String {
     let ignore = ignore_flag(title);
     match suspicion {
         Suspicion::Holds(field) => {
@@ -173,8 +220,18 @@ fn advice(suspicion: Suspicion, title: &str) -> String {
             let read = flag(field, title);
             format!("this column may state {what}; to read it, use {read}, or to dismiss it, use {ignore}")
         }
+        Suspicion::Limits(field) => {
+            format!(
+                "this column seems to say when the sale price applies; to read it, use {}",
+                flag(field, title)
+            )
+        }
+        Suspicion::Discount if has_sale => format!(
+            "this column may state a discount or a condition, which is not applied; clear each sale price that \
+             does not apply, check that the prices are final, then use {ignore}"
+        ),
         Suspicion::Discount => format!(
-            "this column may state a discount, which is not applied; check that the prices are final, then use \
+            "this column may state a discount or a condition, which is not applied; check that the prices are final, then use \
              {ignore}"
         ),
         Suspicion::Withdrawal => {

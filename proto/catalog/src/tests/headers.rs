@@ -134,3 +134,23 @@ fn product_types_tell_a_short_magento_file_from_a_plain_list() {
         1
     );
 }
+
+#[test]
+fn magentos_paths_give_a_category_and_tags_without_the_root() {
+    let names = |file: String| {
+        let details = valid(file, &mapped(&[])).offers.remove(0).details;
+        [vec![details.category_name], details.tags].concat().join("|")
+    };
+    let paths = "Default Category/Gear,Default Category/Gear/Bags";
+    assert_eq!(names(format!("sku,name,price,qty,categories\nA,Tote,5,1,\"{paths}\"")), "Gear|Bags");
+    for (cell, expected) in [
+        (paths, "Gear|Bags"),
+        ("Default Category/Gear/Bags, Default Category/Sale,Default Category", "Gear|Bags|Sale"),
+        ("My Store,My Store/Gear", "Gear"),
+        (r"Default Category/Audio\/Video/Cables\, plugs", "Audio/Video|Cables, plugs"),
+        ("Default Category", "Uncategorized"),
+        ("Bags", "Bags"),
+    ] {
+        assert_eq!(names(magento(&[&format!("categories={cell}")])), expected);
+    }
+}

@@ -1,4 +1,6 @@
+mod advice;
 mod classic;
+mod currencies;
 mod headers;
 mod limits;
 mod prices;
@@ -47,4 +49,16 @@ fn summary(import: &Import) -> Vec<String> {
 #[track_caller]
 fn assert_noted(import: &Import, note: &str) {
     assert!(import.notes().iter().any(|it| it.contains(note)), "{:#?}", import.notes());
+}
+
+#[track_caller]
+fn sold(file: &str, map: &[&str]) -> Vec<String> {
+    summary(&valid(file, &mapped(map)))
+}
+
+#[track_caller]
+fn refusal(file: &str, options: &ImportOptions) -> String {
+    let mut import = Import::read(file.as_bytes(), options).unwrap();
+    assert!(!import.is_usable(), "{file}");
+    problems(&mut import).join("\n")
 }

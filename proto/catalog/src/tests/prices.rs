@@ -2,18 +2,6 @@
 
 use super::*;
 
-#[track_caller]
-fn sold(file: &str, map: &[&str]) -> Vec<String> {
-    summary(&valid(file, &mapped(map)))
-}
-
-#[track_caller]
-fn refusal(file: &str, options: &ImportOptions) -> String {
-    let mut import = Import::read(file.as_bytes(), options).unwrap();
-    assert!(!import.is_usable(), "{file}");
-    problems(&mut import).join("\n")
-}
-
 #[test]
 fn a_second_price_column_stops_the_file_until_it_is_mapped_or_dismissed() {
     let file = "Name *;Price tax excluded;Unit price;Quantity\nCoffee;5.00;20.00;3";

@@ -203,3 +203,28 @@ fn a_brand_that_is_also_a_tag_keeps_items_apart() {
         assert_eq!(summary(&import), ["Wax||5.00|4"; 2]);
     }
 }
+
+#[test]
+fn a_word_for_stock_that_is_not_counted_takes_the_default() {
+    let file = |cell: &str| format!("Title,Price,Stock\nBox,5,{cell}");
+    for cell in ["Unlimited", "∞", "infinite", "No limit", "Not tracked", "N/A", "In stock", "unbegrenzt"] {
+        let import = valid(file(cell), &options(|it| it.default_quantity = Some(7)));
+        assert_eq!(summary(&import), ["Box||5.00|7"], "{cell}");
+        assert!(read(file(cell)).needs_default_quantity(), "{cell}");
+    }
+    let default = options(|it| it.default_quantity = Some(7));
+    assert_eq!(summary(&valid(file("Out of stock"), &default)), ["Box||5.00|0"]);
+    for cell in ["none", "-1", "three"] {
+        refusal(&file(cell), &default);
+    }
+}
+
+#[test]
+fn a_variants_name_tells_it_apart_like_a_size() {
+    for title in
+        ["Size", "Variation Name", "Variation", "Variant Title", "Option", "Option 1", "Option Value 1"]
+    {
+        let file = format!("Item Name,{title},SKU,Price,Quantity\nCoffee,250g,C1,5,3\nCoffee,1kg,C2,18,3");
+        assert_eq!(sold(&file, &[]), ["Coffee - 250g|C1|5.00|3", "Coffee - 1kg|C2|18.00|3"], "{title}");
+    }
+}
