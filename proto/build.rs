@@ -46,6 +46,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let exhaustive = exhaustive_types(&field_types);
     let mut builder = tonic_prost_build::configure()
         .bytes(".")
+        // It would more than double the size of every response.
+        .boxed(".agora.v1.customer.Response.body.sold_line")
         .skip_debug([".agora.v1.customer.Address"])
         .codec_path("crate::codec::Batching");
     for &(package, name) in field_types.keys() {

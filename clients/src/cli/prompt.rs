@@ -101,7 +101,7 @@ fn ask_masked(prompt: &str) -> Result<String, CliError> {
     let term = std::env::var("TERM").unwrap_or_default();
     if matches!(term.as_str(), "" | "dumb" | "cons25" | "emacs") {
         return Err(CliError::Local(format!(
-            "this terminal can't hide input. Give {prompt} as an option; see --help."
+            "this terminal can't hide input. Give {prompt} as an option or in the environment; see --help."
         )));
     }
     let config = terminal_config().color_mode(ColorMode::Forced).build();

@@ -142,8 +142,9 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
         "insufficient_stock" if name == "buyer" => "See how many units are on sale: agora buyer item ITEM_ID".to_owned(),
         "insufficient_stock" => "See how many units are on sale: agora seller items".to_owned(),
         "saved_cart_conflict" => {
-            "Another session saved its cart, or bought it: before you buy, see `agora buyer purchases`. \
-             `agora buyer cart` shows the current saved version; `agora buyer save --expected-version N` replaces it."
+            "The saved cart has changed, or a payment of yours is in progress: before you buy again, wait a moment and see \
+             `agora buyer purchases`. To save over it, run `agora buyer save --expected-version N` with the version that \
+             `agora buyer cart` shows."
                 .to_owned()
         }
         "purchase_conflict" => "Another purchase of this session is in flight. Check its outcome: agora buyer purchases".to_owned(),

@@ -126,7 +126,8 @@ enum Command {
     Export(books::ExportArgs),
     /// Give an account a new password, and end its sessions.
     ///
-    /// It asks for the password, or takes it from AGORA_NEW_PASSWORD or from a line of standard input.
+    /// It asks for the password, or takes it from AGORA_NEW_PASSWORD or from a line of standard input. A disabled
+    /// account stays disabled until `enable-account`.
     ResetPassword(account::AccountArgs),
     /// End an account's sessions and refuse its logins.
     DisableAccount(account::DisableArgs),

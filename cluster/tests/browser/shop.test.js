@@ -188,6 +188,21 @@ test("an item that another tab swapped for one of the same price is shown before
   assert.equal((await purchases())[0].lines[0].item_id, other);
 });
 
+test("a tab does not send another tab's key for a cart of its own", async (t) => {
+  const checkout = await atCheckout(t);
+  const { page, seller, purchases, distinct } = checkout;
+  const [other, tab] = await Promise.all([offer(seller, "Lantern"), page.context().newPage()]);
+  await tab.goto(new URL(`#/item?id=${other}`, page.url()).href);
+  await enter(tab, { Quantity: "1" });
+  await follow(tab, "Check out");
+  await duringPayment({ ...checkout, page: tab }, async () => {
+    await pay(page);
+    await see(page, "1 × Lantern");
+  });
+  await see(tab, "You paid $74.70");
+  assert.deepEqual([(await purchases()).length, distinct("key")], [1, 0]);
+});
+
 test("a second device can't pay for a cart while the first does, or after it", async (t) => {
   const checkout = await atCheckout(t);
   const phone = await openPage(t, browser, `${shop.urls.buyer[1]}/#/checkout`);

@@ -209,7 +209,7 @@ async fn read_sale(
     let query = message!(customer::GetSoldLine { seller_id: caller.user.id, purchase_id, item: Some(item) });
     let found =
         context.databases.query_customer(context.deadline, customer::query::Body::GetSoldLine(query)).await?;
-    let line = expected!(customer::SoldLine, found)?;
+    let line = *expected!(customer::SoldLine, found)?;
     let current = current_details(context, std::slice::from_ref(&line)).await;
     Ok(Sale::new(line, &current))
 }

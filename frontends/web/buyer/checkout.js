@@ -4,7 +4,7 @@ import { box, card, h, hint, link, title } from "../ui/dom.js";
 import { button, field, form, submit } from "../ui/form.js";
 import { money, nameOf } from "../ui/format.js";
 import { alertBox, toast } from "../ui/messages.js";
-import { go } from "../ui/router.js";
+import { go, refresh } from "../ui/router.js";
 import { expiry } from "../ui/typed.js";
 import { addressFields, readAddress } from "./address.js";
 import { emptyCart } from "./cart.js";
@@ -70,6 +70,9 @@ function payment(cart) {
     toast("The interrupted payment did not go through. You can pay now.");
   }
 
+  /** @param {Purchase} [purchase] without one, the view must first show another tab's payment */
+  const paid = (purchase) => (purchase ? showReceipt(purchase) : refresh());
+
   /** @param {unknown} error */
   async function rejected(error) {
     const code = codeOf(error);
@@ -91,7 +94,7 @@ function payment(cart) {
   }
 
   const details = form(
-    (values) => pay(readCard(values), readAddress(values), shown).then(showReceipt, rejected),
+    (values) => pay(readCard(values), readAddress(values), shown).then(paid, rejected),
     h("h2", {}, "Delivery address"),
     ...addressFields(),
     h("h2", { className: "section" }, "Payment"),

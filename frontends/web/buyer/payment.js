@@ -34,17 +34,28 @@ const spell = (lines) => lines.map(({ item_id, quantity }) => `${quantity} of ${
 export const isFor = ({ total, lines }, order) =>
   total === order.total && (!lines || spell(lines) === spell(order.lines));
 
-/** @type {(card: object, ship_to: Address, shown: Shown) => Promise<Purchase>} */
-export async function pay(card, ship_to, { total, lines, saved_version }) {
+/** @type {(shown: Shown) => object} */
+const expecting = ({ total, lines, saved_version }) => ({
+  expected_total: total,
+  expected_lines: lines,
+  expected_saved_version: saved_version,
+});
+
+/**
+ * Resolves with nothing, and sends nothing, if another tab has begun a payment that expects something else.
+ * @type {(card: object, ship_to: Address, shown: Shown) => Promise<Purchase | undefined>}
+ */
+export async function pay(card, ship_to, shown) {
   const stored = pendingPayment();
   const before = stored.get();
   const previousId = before ? undefined : (await latest(1))[0]?.purchase_id;
   // Another tab may have begun meanwhile.
   const earlier = before ?? stored.get();
-  const payment = earlier ?? { key: newKey(), total, lines, saved_version, previousId };
+  const payment = earlier ?? { ...shown, key: newKey(), previousId };
+  const expected = expecting(payment);
+  if (JSON.stringify(expected) !== JSON.stringify(expecting(shown))) return undefined;
   stored.set({ ...payment, sentAt: Date.now() });
   try {
-    const expected = { expected_total: total, expected_lines: lines, expected_saved_version: saved_version };
     const purchase = await call("POST", "/purchases", { card, ship_to, ...expected }, payment.key);
     stored.clear();
     return purchase;

@@ -51,7 +51,7 @@ impl CustomerDb {
 
     pub(crate) fn get_sold_line(&self, query: &GetSoldLine) -> Result<Body, Refusal> {
         let key = self.find_sale(UserKey::seller(query.seller_id), &query.purchase_id, query.item)?;
-        Ok(Body::SoldLine(self.sold_line(&key, self.sale(&key).ok_or_else(line_not_found)?)))
+        Ok(Body::SoldLine(self.sold_line(&key, self.sale(&key).ok_or_else(line_not_found)?).into()))
     }
 
     fn sold_line(&self, key: &SaleKey, sale: Sale) -> SoldLine {
