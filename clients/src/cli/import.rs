@@ -5,26 +5,22 @@ mod apply;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use agora_catalog::{Import, ImportOptions, Listings, LongNames, Offer, Update, typed};
-use agora_proto::internal::Currency;
 use agora_proto::limits::UNITS_MAX;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::currency;
 use super::failure::CliError;
 use super::items::listed;
 use super::output::{Output, note};
 use super::paging::Paging;
 use super::prompt::{ask_line, until_valid};
 use super::table::printable;
-use crate::model::Page;
-use crate::{Error, ItemId, SellerClient};
+use crate::{ItemId, SellerClient};
 
 const FILE_MEBIBYTES: u64 = 64;
-/// A dry run works without a shop, so it does not wait long for one.
-const ASK_CURRENCY_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(super) struct ImportArguments {
@@ -96,7 +92,7 @@ impl ImportArguments {
     pub async fn run(self, client: &SellerClient) -> Result<Output, CliError> {
         let mut import = *self.import;
         let (listed, currency) = match self.dry_run && !self.update {
-            true if import.names_currency() => (Vec::new(), ask_currency(client).await),
+            true if import.names_currency() => (Vec::new(), currency::ask(client).await),
             true => (Vec::new(), None),
             false => (listed(client, Paging::default()).await?, Some(client.currency())),
         };
@@ -181,13 +177,6 @@ impl Report {
         json["problem_count"] = count.into();
         Output { human: lines.join("\n"), json }
     }
-}
-
-/// The shop's currency, if a frontend answers. Even its refusal of a call without a login names the currency.
-async fn ask_currency(client: &SellerClient) -> Option<Currency> {
-    let visitor = client.sibling().with_deadline(ASK_CURRENCY_WITHIN);
-    let answer = visitor.categories(&Page::default()).await;
-    matches!(answer, Ok(_) | Err(Error::Refused { .. })).then(|| visitor.currency())
 }
 
 /// `None` if the answer is empty.

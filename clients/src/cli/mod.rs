@@ -3,6 +3,7 @@
 mod account;
 mod arguments;
 mod buyer;
+mod currency;
 mod executor;
 mod failure;
 mod import;

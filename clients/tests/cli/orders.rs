@@ -182,6 +182,24 @@ async fn a_search_of_own_items_reads_past_empty_pages() {
 }
 
 #[tokio::test]
+async fn a_typed_price_in_another_currency_is_not_sent() {
+    for command in [&["price", "3-17"][..], &["edit", "3-17", "-p"], &["sell", "Lamp", "-c", "3", "-p"]] {
+        for (price, shop, is_sent) in [("47 BGN", "EUR", false), ("47 €", "EUR", true), ("47 €", "USD", true)]
+        {
+            let mut answer = item();
+            answer["categories"] = json!([]);
+            let server = Server::playing([Step::ok(&answer.to_string()).in_currency(shop)]).await;
+            let output = Home::new().run("seller", &server.url(), &[command, &[price]].concat()).await;
+            assert_eq!(server.seen().iter().any(|seen| seen.body.contains("47.00")), is_sent, "{price}");
+            assert!(
+                is_sent
+                    || code(&output) == 2 && stderr(&output).contains("in BGN, but this shop sells in EUR")
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn every_amount_names_the_shops_currency_and_json_stays_as_it_is() {
     let line = json!({
         "item_id": "3-17", "name": "Tea", "price": "2980.50", "quantity": 2, "available": 5, "seller_id": 4,

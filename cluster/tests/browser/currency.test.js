@@ -41,6 +41,8 @@ test("a list in yen is imported and paid in yen, with any hundredths shown", asy
   await see(desk, "Imported 2 items");
 
   const page = await open(t, "buyer", "");
+  await enter(page, { "Max price": "$30" });
+  await see(page, "Enter an amount like 12.34, in JPY");
   await enter(page, { Search: "sencha", "Max price": "¥2980" });
   await press(page, "Add to cart: Sencha");
   await page.getByRole("status").getByText("Added Sencha").waitFor();

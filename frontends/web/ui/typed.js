@@ -7,7 +7,9 @@ import { currencyPrefix } from "./format.js";
 /** @typedef {Record<string, string>} Values */
 
 const SHOWN_SIGN = currencyPrefix.trim().replace(/[$.]/g, "\\$&");
-const SIGNS = `${currency}|${SHOWN_SIGN}|US\\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹]`;
+// `CA$` and `CN¥` may be typed without their letters. As in the command line, a shop in USD takes other signs too.
+const OWN_SIGNS = `${currency}|${SHOWN_SIGN}|[${currencyPrefix.trim().replace(/[A-Z]/g, "")}]`;
+const SIGNS = currency === "USD" ? "US\\$|USD|EUR|GBP|CHF|JPY|INR|[$€£¥₹]" : OWN_SIGNS;
 const CURRENCY = new RegExp(`^(${SIGNS})|(${SIGNS})$`, "i");
 const PLAIN = /^(?<whole>\d*)([.,](?<fraction>\d*))?$/;
 const GROUPED =
@@ -33,7 +35,8 @@ function decimal(text, field) {
 /** @type {(values: Values, field: string) => string} `24.90`, `$24.90`, `24,90 €`, `1.299,00` */
 export function price(values, field) {
   const number = decimal(values[field].trim().replace(CURRENCY, ""), field);
-  if (!number || number.fraction.length > 2) throw invalid(field, "enter an amount like 12.34");
+  if (!number || number.fraction.length > 2)
+    throw invalid(field, `enter an amount like 12.34, in ${currency}`);
   return `${number.whole}.${number.fraction.padEnd(2, "0")}`;
 }
 

@@ -22,6 +22,8 @@ pub struct Pricing<'a> {
     today: Date,
     /// The currency signs in the headers of the price and of the sale price.
     header_signs: [Option<&'static str>; 2],
+    /// Whether those headers, or the units below them, speak of cents.
+    in_hundredths: [bool; 2],
     pub currency: Option<FileCurrency>,
 }
 
@@ -37,11 +39,14 @@ impl<'a> Pricing<'a> {
     pub fn new(header: &'a Header, survey: &'a Survey) -> Self {
         let header_signs = [Field::Price, Field::SalePrice]
             .map(|field| currency::sign_in_text(header.cell(&header.row, field)));
-        Pricing { header, survey, today: Date::today(), header_signs, currency: None }
+        let in_hundredths = in_hundredths(header, &header.row);
+        Pricing { header, survey, today: Date::today(), header_signs, in_hundredths, currency: None }
     }
 
     /// Takes the currency from a row of units.
     pub fn read_units(&mut self, row: &Row) {
+        let units = in_hundredths(self.header, row);
+        self.in_hundredths = [0, 1].map(|at| self.in_hundredths[at] || units[at]);
         let sign = self.header_signs[0].or(currency::sign_in_text(self.header.cell(row, Field::Price)));
         self.currency = sign.map(|sign| FileCurrency {
             code: currency::code(sign).to_owned(),
@@ -58,6 +63,11 @@ impl<'a> Pricing<'a> {
         let priced = self.choose(row).and_then(|(field, remark)| {
             let cell = self.header.cell(row, field);
             let price = cells::price(cell).map_err(|why| (field, quoting(cell, &why)))?;
+            if self.in_hundredths[usize::from(field == Field::SalePrice)] && !cell.contains(['.', ',']) {
+                let why =
+                    "seems to be in hundredths; divide the column by 100, and correct its header or unit";
+                return Err((field, quoting(cell, why)));
+            }
             self.check_currency(row, field)?;
             Ok((price, remark))
         });
@@ -175,6 +185,10 @@ impl<'a> Pricing<'a> {
         }
         Ok(())
     }
+}
+
+fn in_hundredths(header: &Header, row: &Row) -> [bool; 2] {
+    [Field::Price, Field::SalePrice].map(|field| currency::says_hundredths(header.cell(row, field)))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Lenient parsers for user and spreadsheet input. Ambiguous input is rejected.
 
 use agora_proto::Cents;
+use agora_proto::internal::Currency;
 
 use crate::currency;
 use crate::digits::ascii_digits;
@@ -13,8 +14,8 @@ pub fn price(text: &str) -> Result<Cents, String> {
     let text = ascii_digits(text.trim()).to_uppercase();
     let sign = currency::sign(&text).unwrap_or_default();
     let amount = without_sign(&text, sign).unwrap_or(&text).trim();
-    // The yen and the won have no fractions, so `2,980` is not ambiguous.
-    let is_whole = ["JPY", "KRW"].contains(&currency::code(sign))
+    // The yen, the won and the dong have no fractions, so `2,980` is not ambiguous.
+    let is_whole = ["JPY", "KRW", "VND"].contains(&currency::code(sign))
         && amount.split_once(',').is_some_and(|(_, units)| units.len() == 3);
     let amount = if is_whole { &format!("{amount}.00") } else { amount };
     let (whole, fraction) = decimal(amount, "an amount like 12.34")?;
@@ -28,6 +29,25 @@ pub fn price(text: &str) -> Result<Cents, String> {
     let Cents(cents) =
         format!("{whole}.{fraction:0<2.2}").parse::<Cents>().map_err(|error| error.to_string())?;
     Ok(Cents(cents.saturating_add(carry)))
+}
+
+/// A typed price, with the sign or code that it was written with.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct SignedPrice {
+    pub amount: Cents,
+    pub sign: Option<&'static str>,
+}
+
+impl SignedPrice {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        Ok(SignedPrice { amount: price(text)?, sign: currency::sign(text) })
+    }
+
+    /// Whether an amount in this currency may be written so.
+    pub fn suits(self, shop: Currency) -> bool {
+        self.sign.is_none_or(|sign| currency::has_sign(shop.code(), sign))
+    }
 }
 
 /// An abbreviation such as `руб.` may have its dot, but in `$.50` the dot belongs to the amount.

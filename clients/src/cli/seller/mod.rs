@@ -5,19 +5,19 @@ mod events;
 mod listing;
 mod sales;
 
-use agora_catalog::typed;
+use agora_catalog::typed::SignedPrice;
 use clap::Subcommand;
 use serde_json::json;
 
 use super::failure::CliError;
 use super::import::ImportArguments;
-use super::items;
 use super::orders::LineArguments;
 use super::output::Output;
 use super::paging::Paging;
 use super::program::{Metadata, Program};
+use super::{currency, items};
 use crate::model::{DetailsEdit, ItemEdit, LineStatus, Restock};
-use crate::{Cents, ItemId, Seller, SellerClient};
+use crate::{ItemId, Seller, SellerClient};
 
 #[derive(Subcommand)]
 pub(super) enum SellerCommand {
@@ -102,8 +102,8 @@ pub(super) enum SellerCommand {
         /// The item's id, as in 3-17
         item_id: ItemId,
         /// In the shop's currency, as in 12.34
-        #[arg(value_parser = typed::price)]
-        price: Cents,
+        #[arg(value_parser = SignedPrice::parse)]
+        price: SignedPrice,
     },
     /// Add units, or take units away
     Units {
@@ -212,7 +212,8 @@ impl Program for Seller {
             SellerCommand::Categories(paging) => items::categories(client, &paging).await,
             SellerCommand::Edit { item_id, edit } => listing::edit(client, item_id, edit).await,
             SellerCommand::Price { item_id, price } => {
-                let edit = ItemEdit { price: Some(price), ..ItemEdit::default() };
+                let edit =
+                    ItemEdit { price: Some(currency::amount(client, price).await?), ..ItemEdit::default() };
                 let edited = client.edit_detailed_item(item_id, &edit, &DetailsEdit::default()).await?;
                 items::item(&edited, client.currency())
             }

@@ -138,3 +138,15 @@ fn any_mix_of_sale_prices_and_flags_sells_at_the_price_that_the_row_means() {
         assert_eq!(summary(&import), [format!("Box||{price}.00|3")], "{file}");
     }
 }
+
+#[test]
+fn cents_are_never_read_as_whole_units() {
+    for title in ["price_cents", "Price in pence", "salePriceCents"] {
+        let file = format!("Title,Price,{title},Qty\nBox,29.80,2980,3");
+        assert_eq!(advised(&file), [format!("ignore={title}")]);
+        assert!(refusal(&file, &mapped(&[&format!("price={title}")])).contains("divide the column by 100"));
+    }
+    assert!(refusal("Title,Price,Qty\n,(cents),pcs\nBox,2980,3", &mapped(&[])).contains("in hundredths"));
+    let with_decimals = "Title,Price in dollars and cents,Qty\nBox,29.80,3";
+    assert_eq!(sold(with_decimals, &["price=Price in dollars and cents"]), ["Box||29.80|3"]);
+}

@@ -35,6 +35,7 @@ fn a_currency_counts_wherever_the_file_names_it() {
         "Title,Price,Qty\nMug,4,1\nTea,eur 5,3",
         "Title,Price (EUR),Qty\nTea,5,3",
         "Title,Price,Qty\n,EUR,pcs\nTea,5,3",
+        "Title,Price,Qty\n,(euros),pcs\nTea,5,3",
         "Title,Price,Qty,Currency\nTea,5,3,Euro",
         "Title,Price,Sale price,Qty\nTea,€5.00,4.00,3",
         "Title,Price,Sale price EUR,Qty\nTea,5.00,4.00,3",
@@ -54,6 +55,9 @@ fn a_shared_sign_suits_each_shop_that_writes_it() {
         ("¥5,", "JPY CNY", "USD"),
         ("5円,", "JPY", "CNY"),
         ("5 kr,", "SEK DKK NOK ISK", "EUR"),
+        ("Rs. 5,", "INR PKR", "USD"),
+        ("NT$5,", "TWD", "USD"),
+        ("CN¥5,", "CNY", "JPY"),
         ("5,RMB", "CNY", "JPY"),
         ("5,BTC", "", "USD"),
     ] {
@@ -86,9 +90,36 @@ fn every_iso_code_is_read_in_a_price_and_in_a_header() {
 
 #[test]
 fn a_word_in_a_header_is_no_currency() {
-    for title in ["Price per cup", "PRICE PER CUP", "Price (all sizes)", "Top price", "Pen price"] {
+    for title in [
+        "Price per cup",
+        "PRICE PER CUP",
+        "Price (all sizes)",
+        "Top price",
+        "Pen price",
+        "TOP PRICE",
+        "PRICE (ALL TAXES INCLUDED)",
+        "Price per pound",
+        "Real price",
+    ] {
         let import =
-            valid(format!("Title,{title},Qty,Cup\nTea,5,3,B"), &mapped(&[&format!("price={title}")]));
+            valid(format!("Title,{title},Qty,CUP,SVC\nTea,5,3,B,x"), &mapped(&[&format!("price={title}")]));
         assert!(!import.names_currency(), "{title}");
+    }
+}
+
+#[test]
+fn a_header_may_name_its_currency_in_words() {
+    for (title, home) in [
+        ("Price in Yen", "JPY"),
+        ("Price (Canadian dollars)", "CAD"),
+        ("Price (Php)", "PHP"),
+        ("price_cop", "COP"),
+    ] {
+        let (file, map) = (format!("Title,{title},Qty\nTea,2980,3"), mapped(&[&format!("price={title}")]));
+        assert_eq!(
+            [home, "USD"].map(|shop| in_shop(shop, &file, &map).is_usable()),
+            [true, false],
+            "{title}"
+        );
     }
 }
