@@ -3,7 +3,7 @@
 use agora_proto::internal::Currency;
 
 use crate::digits::ascii_digits;
-use crate::words;
+use crate::phrase::words;
 
 /// The currencies that have signs: the code, then the signs, in upper case. A shared sign alone stands for the first that has it.
 const CURRENCIES: &[&[&str]] = &[
@@ -99,7 +99,7 @@ pub fn sign_in_text(text: &str) -> Option<&'static str> {
 
 /// The longest name counts, since `Canadian dollars` says more than `dollars`.
 fn name_in_text(text: &str) -> Option<&'static str> {
-    let words = words::split(text);
+    let words = words(text);
     let phrases = (1..=3).rev().flat_map(|length| words.windows(length)).map(<[String]>::concat);
     phrases.filter(|it| !UNCLEAR_NAMES.contains(&it.trim_end_matches('s'))).find_map(|it| by_name(&it))
 }
@@ -117,7 +117,7 @@ pub fn is_bare(text: &str) -> bool {
 
 /// Whether a header or a unit says that its amounts are in cents or the like.
 pub fn says_hundredths(text: &str) -> bool {
-    words::split(text).iter().any(|word| HUNDREDTHS.contains(&word.as_str()))
+    words(text).iter().any(|word| HUNDREDTHS.contains(&word.as_str()))
 }
 
 fn find_sign(text: &str, is_meant: impl Fn(&str) -> bool) -> Option<&'static str> {

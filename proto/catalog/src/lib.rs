@@ -24,6 +24,7 @@ mod mapping;
 mod merge;
 mod naming;
 mod offer;
+mod phrase;
 mod pricing;
 mod product;
 mod rows;

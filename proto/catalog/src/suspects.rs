@@ -3,12 +3,13 @@
 //! Headers are judged generously: a false alarm costs one `--map`, and a miss sells at a wrong price. For the same
 //! reason, the advice never offers to read a deduction or a flag as a price, nor to dismiss what plainly limits a sale.
 
+use crate::currency;
 use crate::field::{Field, Layout, normalized};
 use crate::findings::Findings;
 use crate::header::Header;
 use crate::mapping::{Map, flag, ignore_flag};
+use crate::phrase::words;
 use crate::survey::Survey;
-use crate::{currency, words};
 
 // Each list has lower-case words. A `*` stands for any letters at that end of the word.
 const PRICE: &str = "*price* pricing *preis *preise prix precio* prezzo preço preco *prijs pris cena цена \
@@ -81,7 +82,7 @@ pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Finding
     let judge = |at: usize, has_sale| suspicion(header.row.cell(at), header.layout, has_sale);
     // A file's only price may be a sale price too.
     let has_sale =
-        is_filled(Field::SalePrice) || is_reduction(&words::split(header.cell(&header.row, Field::Price)));
+        is_filled(Field::SalePrice) || is_reduction(&words(header.cell(&header.row, Field::Price)));
     // All advice is followed at once, so it must fit a sale price that only other advice will read.
     let is_sale_price = |at: &usize| matches!(judge(*at, has_sale), Some(Suspicion::Holds(Field::SalePrice)));
     let has_sale = has_sale || (!map.drops(Field::SalePrice) && open.iter().any(is_sale_price));
@@ -107,7 +108,7 @@ pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Finding
 
 /// What a header suggests, given that its column holds only yes and no. Those may be 1 and 0, like amounts.
 fn as_flag(suspicion: Suspicion, title: &str, has_sale: bool) -> Suspicion {
-    let words = words::split(title);
+    let words = words(title);
     let is_plain = |word| [SALE, SWITCH, AMOUNT].iter().any(|list| has_any(std::slice::from_ref(word), list));
     let is_switch = has_any(&words, SWITCH);
     let marks_sale = words.iter().all(is_plain)
@@ -130,7 +131,7 @@ fn suspicion(title: &str, layout: Layout, has_sale: bool) -> Option<Suspicion> {
     if name.is_empty() || is_harmless(title, &name, layout) {
         return None;
     }
-    let words = words::split(title);
+    let words = words(title);
     let has = |list: &str| has_any(&words, list);
     let core = String::from_iter(words.iter().map(String::as_str).filter(|word| !FILLERS.contains(word)));
     let is = |list: &str| list.split(' ').any(|known| known == core);

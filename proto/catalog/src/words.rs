@@ -1,4 +1,4 @@
-//! The words of a header, and those that lists put in a cell in place of a flag or a number.
+//! The words that lists put in a cell in place of a flag or a number.
 
 use crate::cells;
 use crate::field::normalized;
@@ -33,15 +33,4 @@ pub fn is_no_amount(cell: &str) -> bool {
 
 fn is_in(list: &str, word: &str) -> bool {
     list.split(' ').any(|known| known == word)
-}
-
-/// The words of `Sale price`, `sale_price` or `salePrice`, in lower case.
-pub fn split(title: &str) -> Vec<String> {
-    let (mut spaced, mut previous) = (String::new(), ' ');
-    for c in title.chars() {
-        spaced.extend((previous.is_lowercase() && c.is_uppercase()).then_some(' '));
-        spaced.push(if c.is_alphabetic() { c } else { ' ' });
-        previous = c;
-    }
-    spaced.split_whitespace().map(str::to_lowercase).collect()
 }
