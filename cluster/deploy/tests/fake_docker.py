@@ -30,7 +30,8 @@ def command_line(
 def running_pid(name: str) -> int | None:
     try:
         pid = int((WORK / f"{name}.pid").read_text())
-        return pid if Path(f"/proc/{pid}/cmdline").read_bytes() else None
+        # The command line can't tell a zombie, since it is also empty during an exec.
+        return None if "\nState:\tZ" in Path(f"/proc/{pid}/status").read_text() else pid
     except OSError:
         return None
 
