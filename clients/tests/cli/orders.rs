@@ -200,6 +200,15 @@ async fn a_typed_price_in_another_currency_is_not_sent() {
 }
 
 #[tokio::test]
+async fn a_typed_price_with_a_sign_is_not_sent_while_the_shops_currency_is_unknown() {
+    let server = Server::playing([Step::problem(503, "unavailable", "no")]).await;
+    let output =
+        Home::new().run("seller", &server.url(), &["price", "3-17", "47 BGN", "--timeout", "3s"]).await;
+    assert_eq!(code(&output), 3, "{}", stderr(&output));
+    assert!(server.seen().iter().all(|seen| seen.method == "GET"));
+}
+
+#[tokio::test]
 async fn every_amount_names_the_shops_currency_and_json_stays_as_it_is() {
     let line = json!({
         "item_id": "3-17", "name": "Tea", "price": "2980.50", "quantity": 2, "available": 5, "seller_id": 4,
