@@ -54,7 +54,7 @@ async fn change_account(
     let command = message!(Command { idempotency: Some(idempotency), body: Some(change) });
     match database.execute(&command, deadline).await?.body {
         Some(Body::Account(account)) => Ok(Ok(account)),
-        Some(Body::UnknownCall(refusal)) => Ok(Err(refusal)),
+        Some(Body::UnknownCall(refusal)) => Err(CallError::Malformed(refusal.detail)),
         other => refused(other),
     }
 }
