@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-const CURRENT: [&str; 14] = [
+const CURRENT: [&str; 15] = [
     "common",
     "customer",
     "product",
@@ -17,6 +17,7 @@ const CURRENT: [&str; 14] = [
     "alarm",
     "shop",
     "news",
+    "repair",
 ];
 /// Retired packages that repeat a part of a database's messages. gRPC reflection still knows them.
 const TWINS: [&str; 3] = ["customer_extension", "orders", "product_extension"];
@@ -52,7 +53,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::Batching");
     for &(package, name) in field_types.keys() {
         let (path, is_twin) = (format!(".agora.v1.{package}.{name}"), TWINS.contains(&package));
-        let may_grow = ["customer", "product", "ledger", "alarm", "shop", "news"].contains(&package);
+        let may_grow =
+            ["customer", "product", "ledger", "alarm", "shop", "news", "repair"].contains(&package);
         if is_twin && !ENVELOPES.contains(&name) {
             // `compat` re-exports the current type under this name.
             builder = builder.extern_path(path, format!("crate::{package}::{name}"));

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use agora_identity::Store;
 use agora_process::Role;
+use agora_proto::v1::{customer, product};
 use clap::{Parser, ValueEnum};
+use prost::Message;
 
 /// One member of a database group. It listens on its address in the cluster file, and stores its data
 /// under the cluster's data directory.
@@ -53,6 +55,21 @@ impl Kind {
     /// The name used in status replies and identity files.
     pub(crate) fn name(self) -> &'static str {
         self.store().name()
+    }
+
+    /// A constant-time query, to serve as a read barrier. The product database and the ledger answer with their totals.
+    pub(crate) fn barrier_query(self) -> Vec<u8> {
+        match self {
+            Kind::Customer => {
+                let body = customer::query::Body::GetUnfinished(customer::GetUnfinished {});
+                customer::Query::from(body).encode_to_vec()
+            }
+            Kind::Product => {
+                let body = product::query::Body::GetTotals(product::GetTotals {});
+                product::Query::from(body).encode_to_vec()
+            }
+            Kind::Financial => agora_ledger::call::get_totals().encode_to_vec(),
+        }
     }
 }
 

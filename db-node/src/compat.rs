@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::bootstrap;
 use crate::ledger::node::{self, LedgerNode};
 use crate::new_shop::NewShop;
+use crate::repair::Run;
 
 /// Bootstraps a database from one surviving node, after the permanent loss of its majority.
 pub mod recovery {
@@ -60,6 +61,6 @@ impl LedgerNode {
         credentials: Option<&'a Credentials>,
         stop: CancellationToken,
     ) -> BoxFuture<'a, anyhow::Result<LedgerNode>> {
-        Box::pin(async move { node::start_ledger(&file.into(), name, path, credentials, stop).await })
+        node::start_ledger(Run::only(file.into(), stop), name, path, credentials)
     }
 }

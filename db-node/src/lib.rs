@@ -12,6 +12,7 @@
 //! - `member`: pairs each state machine with its protocol.
 //! - `data`: opens a node's data directory.
 //! - `upkeep`: watches and scrubs it.
+//! - `repair`: replaces it if it is damaged.
 //! - `shop`: whether the node's group is the shop's.
 //! - `bootstrap`: a new database from a backup, or from one surviving node.
 //! - `new_shop`: the identity that a restore gives to its stores.
@@ -30,6 +31,7 @@ mod monitor;
 mod new_shop;
 mod node;
 mod probes;
+mod repair;
 pub mod service;
 mod shop;
 mod stuck;
@@ -49,6 +51,7 @@ pub mod internal {
     pub use crate::bootstrap::recover;
     pub use crate::ledger::node::start_ledger;
     pub use crate::new_shop::NewShop;
+    pub use crate::repair::{Run, supervise};
 }
 
 /// Runs a database node until shutdown. `args` is the command line, starting with the program's name.

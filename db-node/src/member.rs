@@ -1,11 +1,12 @@
 //! Starts a group member: atomic broadcast for the customer database, Raft for the product database and the ledger.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agora_customer::CustomerDb;
 use agora_group::internal::{
-    Bounds, BroadcastSettings, LinkFaults, MemberOptions, Peers, Replication, Running, spawn,
+    Bounds, BroadcastSettings, GroupStatus, LinkFaults, MemberOptions, Peers, Replication, Running, spawn,
 };
 use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_ledger::Ledger;
@@ -15,6 +16,7 @@ use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
 use agora_storage::Directory;
 use anyhow::Context;
+use tokio::sync::mpsc;
 use tonic::service::RoutesBuilder;
 
 use crate::args::Kind;
@@ -33,7 +35,7 @@ pub(crate) async fn start(
     let members = members(kind, config);
     let reporter = Reporter {
         member: me as u64,
-        max_version: config.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION)),
+        max_version: max_version(config),
         dedup_budget_bytes: u64::from(config.admission.dedup_mebibytes) << 20,
     };
     let path = directory.path().to_owned();
@@ -46,6 +48,19 @@ pub(crate) async fn start(
     spawn(disk_space::watch(path, group.clone(), disk_space::budget_limit(&config.admission), disk_budget));
     spawn(reporter.run_with_disk_budget(group.clone(), reported));
     Ok((group, running))
+}
+
+/// The highest cluster version that a node accepts.
+pub(crate) fn max_version(config: &ClusterConfig) -> u32 {
+    config.log.max_cluster_version.map_or(CLUSTER_VERSION, |max| max.min(CLUSTER_VERSION))
+}
+
+/// Stands in for a member that can't start from its data, so that the node can still report and ask for a repair.
+pub(crate) fn stand_in() -> GroupHandle {
+    let status =
+        || GroupStatus { not_ready_because: Some("it can't load its data".into()), ..GroupStatus::default() };
+    let (commands, queries) = (mpsc::channel(1).0, mpsc::channel(1).0);
+    GroupHandle::over(|_| Ok(()), commands, queries, Arc::new(status), Arc::new(|_| (0, 0)))
 }
 
 /// The protocol that replicates a database.

@@ -15,15 +15,15 @@ const DISK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The size of a data directory when it was last measured. Measuring takes locks that a hung fsync can hold, and a node
 /// must answer `status` especially then. Clones share it.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct DiskSize {
-    directory: Directory,
+    directory: Option<Directory>,
     bytes: Arc<AtomicU64>,
 }
 
 impl DiskSize {
     pub(crate) async fn of(directory: Directory) -> DiskSize {
-        let size = DiskSize { directory, bytes: Arc::default() };
+        let size = DiskSize { directory: Some(directory), bytes: Arc::default() };
         size.measure().await;
         size
     }
@@ -33,7 +33,7 @@ impl DiskSize {
     }
 
     async fn measure(&self) {
-        let directory = self.directory.clone();
+        let Some(directory) = self.directory.clone() else { return };
         if let Ok(Ok(bytes)) = tokio::task::spawn_blocking(move || directory.disk_bytes()).await {
             self.bytes.store(bytes, Ordering::Relaxed);
         }

@@ -7,24 +7,25 @@ use agora_group::GroupHandle;
 use agora_group::internal::{Running, spawn};
 use agora_net::{Acceptor, Credentials, Dialer};
 use agora_process::internal::{ClusterConfig, bind_server};
-use agora_proto::v1::{customer, product};
-use agora_storage::Directory;
+use agora_storage::{Directory, StorageError};
 use anyhow::anyhow;
 use futures::future::{BoxFuture, OptionFuture, join};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use prost::Message;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::service::Routes;
+use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
 use crate::args::{Args, Kind};
 use crate::connections::{Connection, connections, secured};
+use crate::monitor::DiskSize;
 use crate::probes::Probes;
+use crate::repair::{Repairer, Run, supervise};
 use crate::service::{Disk, Service, ServiceOptions};
 use crate::shop::{Guard, Keeper};
-use crate::{access, data, member, monitor, stuck, upkeep};
+use crate::upkeep::{self, Upkeep};
+use crate::{access, data, member, monitor, stuck};
 
 /// How long a shutdown waits for calls in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,26 +44,23 @@ const PING_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let config = ClusterConfig::read(&args.config)?;
-    let runtime = agora_process::runtime()?;
-    let result = runtime.block_on(start_and_serve(args.database, &args.name, &config));
-    // Blocking tasks must not keep a stopped node alive.
-    runtime.shutdown_timeout(CLOSE_TIMEOUT);
-    result
+    supervise(&args.config, &args.name, &|run| {
+        start_and_serve(args.database, args.name.clone(), run).boxed_local()
+    })
 }
 
-async fn start_and_serve(kind: Kind, name: &str, config: &ClusterConfig) -> anyhow::Result<()> {
-    let stop = agora_process::shutdown_signal()?;
+async fn start_and_serve(kind: Kind, name: String, run: Run) -> anyhow::Result<()> {
     // Bind first, so that a second process with this name fails before it touches the data.
-    let Some(server) = stop.run_until_cancelled(bind_server(config, kind.role(), name)).await else {
+    let Some(server) = run.stop.run_until_cancelled(bind_server(&run.config, kind.role(), &name)).await
+    else {
         return Ok(());
     };
-    let (server, probes) = (server?, Probes::new(stop.clone()));
+    let (server, probes) = (server?, Probes::new(run.stop.clone()));
     if let Some(listener) = server.metrics {
         spawn(agora_telemetry::serve(listener, probes.http()));
     }
-    let directory = data::open(kind, name, config).await?;
-    let node = Node::start(kind, name, config, directory, server.credentials.as_ref(), probes, stop).await?;
+    let opened = data::open(kind, &name, &run.config).await;
+    let node = Node::start(kind, &name, run, opened, server.credentials.as_ref(), probes).await?;
     // For scrapers. With TLS they negotiate HTTP/2, and dialers wait for the server to speak first.
     let accepts_http1 = matches!(server.acceptor, Acceptor::Plain);
     let incoming = secured(connections(server.listener, CONNECTIONS, PREFACE_TIMEOUT), server.acceptor);
@@ -82,40 +80,75 @@ pub(crate) struct Node {
     name: String,
     routes: Routes,
     service: Service,
-    running: Running,
-    upkeep: upkeep::Upkeep,
+    /// `None` if the data is too corrupt to start from.
+    member: Option<(Running, Upkeep)>,
     stop: CancellationToken,
 }
 
+/// A member that has started from its directory.
+struct Loaded {
+    group: GroupHandle,
+    running: Running,
+    directory: Directory,
+}
+
+/// Why a member has not started, with the corruption behind that, if any.
+type NotLoaded = (anyhow::Error, Option<String>);
+
+async fn load(
+    kind: Kind,
+    config: &ClusterConfig,
+    me: usize,
+    opened: anyhow::Result<Directory>,
+    dialer: Dialer,
+    routes: &mut RoutesBuilder,
+) -> Result<Loaded, NotLoaded> {
+    let directory = opened.map_err(|error| {
+        let damage = error.downcast_ref().and_then(StorageError::damage);
+        (error, damage)
+    })?;
+    let started = member::start(kind, config, me, directory.clone(), dialer, routes).await;
+    data::warn_if_unmarked(directory.save_mark());
+    let (group, running) = started.map_err(|error| (error, directory.damage()))?;
+    Ok(Loaded { group, running, directory })
+}
+
 impl Node {
+    /// A node whose data is corrupt starts without it, if it has peers to ask for a repair.
     pub(crate) async fn start(
         kind: Kind,
         name: &str,
-        config: &ClusterConfig,
-        directory: Directory,
+        run: Run,
+        opened: anyhow::Result<Directory>,
         credentials: Option<&Credentials>,
         probes: Probes,
-        stop: CancellationToken,
     ) -> anyhow::Result<Node> {
+        let (config, stop) = (&*Arc::clone(&run.config), run.stop.clone());
         let (me, address) = (member::id_of(kind, config, name)?, &config.find(kind.role(), name)?.1.address);
-        let mut routes = Routes::builder();
-        let disk = directory.clone();
-        let dialer = Dialer::new(credentials, kind.role().into());
-        let started = member::start(kind, config, me, directory, dialer, &mut routes).await;
-        data::warn_if_unmarked(disk.save_mark());
-        let (group, running) = started?;
+        let (mut routes, dialer) = (Routes::builder(), Dialer::new(credentials, kind.role().into()));
+        let (group, member, size) = match load(kind, config, me, opened, dialer.clone(), &mut routes).await {
+            Ok(Loaded { group, running, directory }) => {
+                let upkeep =
+                    Upkeep::start(kind, name, config, group.clone(), directory.clone(), stop.clone());
+                (group, Some((running, upkeep)), DiskSize::of(directory).await)
+            }
+            Err((_, Some(cause))) if run.may_repair() && config.members(kind.role()).len() > 1 => {
+                let group = member::stand_in();
+                upkeep::report_damage(&group, &cause);
+                (group, None, DiskSize::default())
+            }
+            Err((error, _)) => return Err(error),
+        };
         let guard = Guard::new(kind.store(), group.clone());
-        let upkeep = upkeep::Upkeep::start(kind, name, config, group.clone(), disk.clone(), stop.clone());
         probes.mount(group.clone(), &mut routes).await?;
-        let watch_stuck = stuck::watch(group.clone(), barrier_query(kind).into());
-        let size = monitor::DiskSize::of(disk).await;
+        let watch_stuck = stuck::watch(group.clone(), kind.barrier_query().into());
         let monitors = join(monitor::run(group.clone(), size.clone()), watch_stuck);
         spawn(stop.clone().run_until_cancelled_owned(monitors).map(drop));
         let options = ServiceOptions {
             node: name.to_owned(),
             database: kind.name(),
             members: member::members(kind, config).into_iter().map(|(at, (name, _))| (at, name)).collect(),
-            roster: running.roster(),
+            roster: member.as_ref().and_then(|(running, _)| running.roster()),
             calls_max: config.admission.node_calls,
             call_bytes_max: config.admission.node_call_bytes,
             disk: Arc::new(move || Disk { bytes: size.bytes(), syncs: agora_storage::syncs() }),
@@ -125,21 +158,26 @@ impl Node {
             Keeper::new(kind, name, config, credentials, group.clone(), guard.clone(), service.clone());
         routes.add_service(keeper.server());
         spawn(stop.clone().run_until_cancelled_owned(keeper.run().boxed()).map(drop));
+        let repairer = Repairer::start(kind, name, run, dialer, group.clone(), service.clone()).await?;
+        routes.add_service(repairer.backer(guard.clone()));
+        let upkeep = member.as_ref().map(|(_, upkeep)| upkeep.clone());
+        let warnings = move || upkeep.iter().flat_map(Upkeep::warnings).chain(repairer.warnings()).collect();
         routes.add_service(service.server());
         routes.add_service(service.alarms());
         routes.add_service(service.news());
-        routes.add_service(service.diagnostics(upkeep.clone()));
-        routes.add_service(service.admin(config.cluster.clone(), barrier_query(kind).into()));
+        routes.add_service(service.diagnostics(Arc::new(warnings)));
+        routes.add_service(service.admin(config.cluster.clone(), kind.barrier_query().into()));
         let routes =
             access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
         tracing::info!(node = name, %address, database = kind.name(), "serving");
-        Ok(Node { group, guard, name: name.to_owned(), routes, service, running, upkeep, stop })
+        Ok(Node { group, guard, name: name.to_owned(), routes, service, member, stop })
     }
 
     /// Serves until shutdown, or until the member fails. `http` is another server on the same group, which ends once
     /// it has drained after a shutdown.
     pub(crate) async fn serve(self, grpc: Grpc, http: Option<BoxFuture<'static, ()>>) -> anyhow::Result<()> {
-        let Node { name, routes, service, running, upkeep, stop, .. } = self;
+        let Node { name, routes, service, member, stop, .. } = self;
+        let running = member.as_ref().map(|(running, _)| running);
         let close = CancellationToken::new();
         let server = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
@@ -153,39 +191,26 @@ impl Node {
         let http = http.map(|http| AbortOnDropHandle::new(tokio::spawn(http)));
         let outcome = tokio::select! {
             () = stop.cancelled() => Ok(()),
-            why = running.failed() => Err(anyhow!(why)),
+            Some(why) = OptionFuture::from(running.map(Running::failed)) => Err(anyhow!(why)),
             ended = &mut server => Err(anyhow!("the server stopped unexpectedly: {ended:?}")),
         };
         // The member must keep replicating during the drain, or no call could complete.
         if outcome.is_ok() {
-            running.transfer_leadership().await;
+            OptionFuture::from(running.map(Running::transfer_leadership)).await;
             let http = tokio::time::timeout(DRAIN_TIMEOUT, OptionFuture::from(http));
             if tokio::join!(http, service.drain(DRAIN_TIMEOUT)).0.is_err() {
                 tracing::warn!("dropping requests that are still in flight");
             }
         }
-        running.stop().await;
-        upkeep.finish(&outcome).await;
+        if let Some((running, upkeep)) = member {
+            running.stop().await;
+            upkeep.finish(&outcome).await;
+        }
         close.cancel();
         if !server.is_finished() && tokio::time::timeout(CLOSE_TIMEOUT, &mut server).await.is_err() {
             server.abort();
         }
         tracing::info!(node = name, "stopped");
         outcome
-    }
-}
-
-/// A constant-time query, to serve as a read barrier. The product database and the ledger answer with their totals.
-pub(crate) fn barrier_query(kind: Kind) -> Vec<u8> {
-    match kind {
-        Kind::Customer => {
-            let body = customer::query::Body::GetUnfinished(customer::GetUnfinished {});
-            customer::Query::from(body).encode_to_vec()
-        }
-        Kind::Product => {
-            let body = product::query::Body::GetTotals(product::GetTotals {});
-            product::Query::from(body).encode_to_vec()
-        }
-        Kind::Financial => agora_ledger::call::get_totals().encode_to_vec(),
     }
 }

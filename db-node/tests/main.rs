@@ -11,6 +11,7 @@ mod leaders;
 mod nodes;
 mod process;
 mod product_faults;
+mod repair;
 mod returning;
 mod service;
 mod shop;

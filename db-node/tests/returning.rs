@@ -1,89 +1,16 @@
 //! Real nodes that return to their group on an old copy of their directory, on a corrupt one, or with too little space.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use agora_process::Role;
-use agora_proto::alarm::alarms_client::AlarmsClient;
-use agora_proto::alarm::{Kind, ListRequest};
+use agora_proto::alarm::Kind;
 use futures::future::join_all;
-use tonic::transport::Endpoint;
 
-use crate::nodes::accounts::create_buyer;
-use crate::nodes::items::register_item;
-use crate::nodes::{Nodes, deadline};
+use crate::nodes::members::{Members, until};
 use crate::small_disk::SmallDisk;
 
-/// The three nodes of one database.
-struct Trio {
-    nodes: Nodes,
-    role: Role,
-    names: [String; 3],
-    written: usize,
-}
-
-impl Trio {
-    fn new(role: Role) -> Trio {
-        Trio {
-            nodes: Nodes::new(3, 3),
-            role,
-            names: [1, 2, 3].map(|number| format!("{role}-{number}")),
-            written: 0,
-        }
-    }
-
-    fn start(&mut self, members: &[usize]) {
-        members.iter().for_each(|member| self.nodes.start(self.role, &self.names[*member]));
-    }
-
-    fn kill(&mut self, members: &[usize]) {
-        members.iter().for_each(|member| self.nodes.kill(&self.names[*member]));
-    }
-
-    async fn write(&mut self, count: usize) {
-        let names =
-            Vec::from_iter((self.written..self.written + count).map(|number| format!("name {number}")));
-        self.written += count;
-        if self.role == Role::Customer {
-            let database = self.nodes.customer();
-            join_all(names.iter().map(|name| create_buyer(&database, name))).await;
-        } else {
-            let database = self.nodes.product();
-            join_all(names.iter().map(|name| register_item(&database, name))).await;
-        }
-    }
-
-    async fn alarm(&self, member: usize, kind: Kind) -> Option<String> {
-        let address = self.nodes.file.find(self.role, &self.names[member]).unwrap().1;
-        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
-        let alarms =
-            AlarmsClient::new(channel).list(ListRequest::default()).await.unwrap().into_inner().alarms;
-        alarms.into_iter().find(|alarm| alarm.kind() == kind).map(|alarm| alarm.detail)
-    }
-
-    async fn until_ready(&self, members: &[usize]) {
-        for name in members.iter().map(|member| &self.names[*member]) {
-            until("ready", async || self.nodes.status(name, false).await.is_some_and(|status| status.ready))
-                .await;
-        }
-    }
-
-    async fn until_unready(&self, member: usize, why: &str) {
-        let status = async || self.nodes.status(&self.names[member], false).await.unwrap_or_default();
-        until(why, async || status().await.not_ready_because.contains(why)).await;
-    }
-}
-
-async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let deadline = deadline();
-    while !is_true().await {
-        assert!(Instant::now() < deadline, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-async fn an_old_copy_is_shut_out_until_it_is_replaced(role: Role) {
-    let (mut trio, [copied, witness, behind]) = (Trio::new(role), [0, 1, 2]);
+async fn an_old_copy_is_shut_out_until_it_is_repaired(role: Role) {
+    let (mut trio, [copied, witness, behind]) = (Members::new(role, 3), [0, 1, 2]);
     let data = trio.nodes.file.data_of(&trio.names[copied]);
     let copy = data.with_extension("copy");
     trio.start(&[0, 1, 2]);
@@ -105,23 +32,20 @@ async fn an_old_copy_is_shut_out_until_it_is_replaced(role: Role) {
     trio.nodes.ended(&trio.names[copied]);
     trio.start(&[copied, behind]);
     trio.until_unready(behind, "runs on an old copy").await;
-    assert!(trio.alarm(copied, Kind::Damaged).await.unwrap().contains("replace-node"));
+    trio.until_unready(copied, "replace-node").await;
 
     trio.start(&[witness]);
     trio.write(1).await;
-    trio.kill(&[copied]);
-    trio.nodes.delete_data(&trio.names[copied]);
-    trio.start(&[copied]);
     trio.until_ready(&[0, 1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_of_a_directory_completes_no_quorum_under_either_protocol() {
-    join_all([Role::Customer, Role::Product].map(an_old_copy_is_shut_out_until_it_is_replaced)).await;
+    join_all([Role::Customer, Role::Product].map(an_old_copy_is_shut_out_until_it_is_repaired)).await;
 }
 
 async fn warns_and_refuses_until_there_is_room(role: Role) {
-    let mut trio = Trio::new(role);
+    let mut trio = Members::new(role, 3);
     let data = trio.nodes.file.data_of(&trio.names[2]);
     let Some(disk) = SmallDisk::mount(&data) else {
         return crate::skip::skip("mounting a tmpfs needs root");
@@ -171,8 +95,10 @@ async fn a_node_without_room_for_a_snapshot_warns_first_and_then_names_its_refus
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn corruption_that_stops_a_start_is_remembered_although_it_is_gone() {
-    let mut trio = Trio::new(Role::Product);
+async fn without_automatic_repair_corruption_stops_a_start_and_is_remembered_although_it_is_gone() {
+    let mut trio = Members::new(Role::Product, 3);
+    std::fs::write(trio.nodes.config(), trio.nodes.file.to_toml().unwrap() + "[repair]\nautomatic = false\n")
+        .unwrap();
     trio.start(&[0]);
     let (name, data) = (trio.names[0].clone(), trio.nodes.file.data_of(&trio.names[0]));
     until("it runs", async || trio.nodes.status(&name, false).await.is_some()).await;

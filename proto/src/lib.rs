@@ -73,6 +73,12 @@ pub mod news {
     pub const HEARTBEAT: std::time::Duration = std::time::Duration::from_millis(500);
 }
 
+/// How a damaged node gets its group's grant to replace its data.
+pub mod repair {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.repair");
+}
+
 /// Client sessions and control entries, which both databases share.
 pub mod system {
     #![allow(missing_docs, clippy::doc_markdown)]

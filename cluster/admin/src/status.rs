@@ -117,13 +117,16 @@ impl std::fmt::Display for Condition {
     }
 }
 
-/// A condition of a node that needs an operator.
+/// A condition of a node that an operator should know of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
     /// As in the metric's label, such as `no_room`.
     pub kind: String,
     /// The cause and the remedy.
     pub detail: String,
+    /// Whether the node expects to end it without an operator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub automatic: bool,
 }
 
 impl Alarm {
@@ -135,11 +138,14 @@ impl Alarm {
                 stuck.detail = "it applies nothing; keep it running until you have a backup".into();
             }
         }
-        raised.into_iter().map(|alarm| Alarm::new(alarm.kind(), alarm.detail)).collect()
+        raised
+            .into_iter()
+            .map(|it| Alarm { automatic: it.is_automatic, ..Alarm::new(it.kind(), it.detail) })
+            .collect()
     }
 
     pub(crate) fn new(kind: Kind, detail: String) -> Alarm {
-        Alarm { kind: label(kind), detail }
+        Alarm { kind: label(kind), detail, automatic: false }
     }
 
     /// Whether it is of this kind.
@@ -149,7 +155,7 @@ impl Alarm {
 
     /// Whether the node stays unready until an operator acts.
     pub fn is_lasting(&self) -> bool {
-        [Kind::Foreign, Kind::Damaged, Kind::Deleted].into_iter().any(|kind| self.is(kind))
+        !self.automatic && [Kind::Foreign, Kind::Damaged, Kind::Deleted].into_iter().any(|kind| self.is(kind))
     }
 }
 

@@ -310,7 +310,7 @@ mod tests {
     fn alarms_are_listed_and_replace_the_advice_for_a_lost_quorum() {
         let mut probes = nodes(&[("leader", 9), ("leader", 1), ("follower", 1)]);
         let raise = |probe: &mut Probe| {
-            probe.alarms = vec![Alarm { kind: "foreign".into(), detail: "why".into() }];
+            probe.alarms = vec![Alarm { kind: "foreign".into(), detail: "why".into(), automatic: false }];
             probe.unready_since = Some(Instant::now() - 2 * STALLED_AFTER);
         };
         raise(&mut probes[0]);

@@ -83,7 +83,7 @@ impl CustomerDb {
         let is_control = self.system.apply(now, command, || self.accounts.highest_id());
         let now = self.clock.advance(self.system.uptime(now));
         if is_control {
-            return respond(Ok(Body::Done(Done {})));
+            return self.system.response(command).unwrap_or_else(|| respond(Ok(Body::Done(Done {}))));
         }
         let Parsed { session, once, change } = match parse_command(command) {
             Ok(parsed) => parsed,

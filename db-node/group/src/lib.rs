@@ -39,7 +39,7 @@ pub use {
 #[doc(hidden)]
 pub mod internal {
     pub use agora_broadcast::Bounds;
-    pub use agora_group_replica::alarms::Alarms;
+    pub use agora_group_replica::alarms::{Alarms, Remedy};
     pub use agora_group_replica::handle::StoreStep;
     pub use agora_group_replica::lists::{List, check_lists};
     pub use agora_group_replica::membership::{Changed, MemberOptions, MembershipChange, Peers};

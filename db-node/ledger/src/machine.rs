@@ -36,7 +36,7 @@ impl StateMachine for Ledger {
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let done = Body::Done(Empty::default());
         if self.system.apply(now, command, || 0) {
-            return respond(Ok(done));
+            return self.system.response(command).unwrap_or_else(|| respond(Ok(done)));
         }
         respond(match parse_command(command) {
             Ok(command::Body::Authorize(authorize)) => {

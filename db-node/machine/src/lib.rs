@@ -42,6 +42,7 @@ pub use time::Timestamp;
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS};
+    pub use crate::system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, REPAIRS};
+    pub use crate::system::repair::{GRANT_LASTS, repair_command};
     pub use crate::system::shop::shop_command;
 }

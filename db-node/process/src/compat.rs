@@ -12,8 +12,8 @@ use agora_net::{Address, Credentials, HostPort, PemFiles, TlsError, Usage, serde
 use serde::{Deserialize, Serialize};
 
 use crate::config::{
-    self, Accounts, Admission, ClusterConfig, ClusterFileError, History, Http, Links, Log, MemberIds, Role,
-    START_ORDER, Shop, Timing, Tls,
+    self, Accounts, Admission, ClusterConfig, ClusterFileError, History, Http, Links, Log, MemberIds, Repair,
+    Role, START_ORDER, Shop, Timing, Tls,
 };
 use crate::server::{Server, bind_server};
 
@@ -27,6 +27,7 @@ const EXTRAS: &str = "/extras/";
 struct Extras {
     shop: Shop,
     history: History,
+    repair: Repair,
     customer_ids: MemberIds,
     financial_ids: MemberIds,
 }
@@ -140,7 +141,7 @@ impl From<&config::Endpoint> for Endpoint {
 impl From<&ClusterFile> for ClusterConfig {
     fn from(file: &ClusterFile) -> Self {
         let extras = file.moves.keys().find_map(|key| toml::from_str(key.strip_prefix(EXTRAS)?).ok());
-        let Extras { shop, history, customer_ids, financial_ids } = extras.unwrap_or_default();
+        let Extras { shop, history, repair, customer_ids, financial_ids } = extras.unwrap_or_default();
         let [listen, metrics, tcp]: [BTreeMap<_, _>; 3] = [&file.listen, &file.metrics, &file.tcp]
             .map(|table| table.iter().map(|(name, at)| (name.clone(), at.host_port())).collect());
         let ClusterFile {
@@ -176,6 +177,7 @@ impl From<&ClusterFile> for ClusterConfig {
             accounts,
             shop,
             history,
+            repair,
             ..ClusterConfig::default()
         };
         for (role, name, address) in file.host_ports() {
@@ -223,6 +225,7 @@ impl From<ClusterConfig> for ClusterFile {
             accounts,
             shop,
             history,
+            repair,
         } = config;
         let config::Financial { members, approval_rate, seed } = financial;
         let [customer, product, buyer, seller, members] =
@@ -236,7 +239,7 @@ impl From<ClusterConfig> for ClusterFile {
         let public = |name: String| if is_private(&name) { format!("'{name}'") } else { name };
         let mut moves: BTreeMap<_, _> =
             moves.into_iter().map(|(name, moves)| (public(name), moves)).collect();
-        let extras = Extras { shop, history, customer_ids, financial_ids };
+        let extras = Extras { shop, history, repair, customer_ids, financial_ids };
         if extras != Extras::default() {
             moves.extend(toml::to_string(&extras).map(|text| (format!("{EXTRAS}{text}"), 1)));
         }
@@ -507,6 +510,7 @@ mod tests {
         config.listen.insert("z".into(), at("[fe80::1%3]:1"));
         config.metrics.insert("c".into(), at("scraped:3"));
         (config.shop.public_catalog, config.history.cache_mebibytes) = (true, Some(7));
+        config.repair.automatic = false;
         config.validate().unwrap();
         config
     }

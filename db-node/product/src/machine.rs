@@ -48,7 +48,7 @@ impl StateMachine for ProductDb {
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let highest_number = || self.categories.iter().map(|(_, last)| *last).max().unwrap_or(0);
         if self.system.apply(now, command, highest_number) {
-            return encode(Body::Done(Done {}));
+            return self.system.response(command).unwrap_or_else(|| encode(Body::Done(Done {})));
         }
         let now = self.system.uptime(now);
         let (identity, request) = match request::command(command) {

@@ -47,6 +47,10 @@ pub(crate) fn skips_events() -> bool {
     *INJECTED_BUG == "skip-events"
 }
 
+pub(crate) fn skips_repair_grant() -> bool {
+    *INJECTED_BUG == "skip-repair-grant"
+}
+
 /// The candidate paths of the fault file.
 fn files() -> Vec<PathBuf> {
     let arguments: Vec<String> = std::env::args().collect();

@@ -97,6 +97,17 @@ pub fn skips_events() -> bool {
     false
 }
 
+/// Whether a damaged node sets its data aside without asking its group: `skip-repair-grant`.
+#[doc(hidden)]
+#[must_use]
+#[inline]
+pub fn skips_repair_grant() -> bool {
+    #[cfg(feature = "armed")]
+    return armed::skips_repair_grant();
+    #[cfg(not(feature = "armed"))]
+    false
+}
+
 /// Whether this node rejects every command while it looks healthy: `refuse_writes=yes` in its file.
 #[must_use]
 #[inline]

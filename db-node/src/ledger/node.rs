@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use agora_ledger::Posting;
 use agora_net::{Accepted, Credentials};
 use agora_process::internal::ClusterConfig;
+use agora_storage::internal::Repair;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tokio_util::sync::CancellationToken;
 
 use super::handle::LedgerHandle;
 use super::migration;
@@ -19,6 +19,7 @@ use crate::connections::Connection;
 use crate::new_shop::NewShop;
 use crate::node::{Grpc, Node, PREFACE_TIMEOUT};
 use crate::probes::Probes;
+use crate::repair::Run;
 use crate::{data, member};
 
 /// A gRPC connection, with the permit that counts it towards the service's limit.
@@ -30,24 +31,26 @@ pub struct LedgerNode(Node);
 /// Starts the member `name` on the data in `path`. A ledger of an earlier format becomes a group of one.
 ///
 /// # Errors
-/// The directory holds something else, is in use or is corrupt, or the disk failed.
+/// The directory holds something else, is in use or is corrupt beyond the node's own repair, or the disk failed.
 pub fn start_ledger<'a>(
-    config: &'a ClusterConfig,
+    run: Run,
     name: &'a str,
     path: PathBuf,
     credentials: Option<&'a Credentials>,
-    stop: CancellationToken,
 ) -> BoxFuture<'a, anyhow::Result<LedgerNode>> {
     Box::pin(async move {
-        let (me, mut alone) =
-            (member::id_of(Kind::Financial, config, name)?, member::members(Kind::Financial, config));
+        let (me, mut alone) = (
+            member::id_of(Kind::Financial, &run.config, name)?,
+            member::members(Kind::Financial, &run.config),
+        );
         alone.retain(|id, _| *id == me);
-        let history = config.history;
+        let history = run.config.history;
         let open = move || {
+            Repair::undo_interrupted(&path)?;
             migration::migrate(&path, &alone, history).and_then(|()| data::open_ledger(&path, history))
         };
-        let (directory, probes) = (tokio::task::spawn_blocking(open).await??, Probes::new(stop.clone()));
-        Node::start(Kind::Financial, name, config, directory, credentials, probes, stop).await.map(LedgerNode)
+        let (opened, probes) = (tokio::task::spawn_blocking(open).await?, Probes::new(run.stop.clone()));
+        Node::start(Kind::Financial, name, run, opened, credentials, probes).await.map(LedgerNode)
     })
 }
 

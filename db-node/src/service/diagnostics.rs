@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::Failure;
 use agora_proto::admin::diagnostics_server::{Diagnostics, DiagnosticsServer};
 use agora_proto::admin::{Absence, Era, InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
 use tokio::sync::Mutex;
@@ -12,7 +11,6 @@ use tonic::{Request, Response, Status};
 
 use super::status::{describe_members, known_names};
 use super::{Service, Shared};
-use crate::upkeep::Upkeep;
 
 /// Longer than a failover, or a backup's hold.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -21,17 +19,21 @@ const CACHED_FOR: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const REQUEST_BYTES_MAX: usize = 1024;
 
+/// What to tell an operator about the disk, short of an alarm. It may block.
+type Warnings = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
+
 pub(crate) struct DiagnosticsService {
     shared: Arc<Shared>,
-    upkeep: Upkeep,
+    warnings: Warnings,
     /// The last result and its time. Locked during a probe, so that concurrent callers share one.
     probed: Arc<Mutex<Option<(Instant, ProbeWriteReply)>>>,
 }
 
 impl Service {
     /// The `Diagnostics` service of the same node.
-    pub(crate) fn diagnostics(&self, upkeep: Upkeep) -> DiagnosticsServer<DiagnosticsService> {
-        let service = DiagnosticsService { shared: Arc::clone(&self.shared), upkeep, probed: Arc::default() };
+    pub(crate) fn diagnostics(&self, warnings: Warnings) -> DiagnosticsServer<DiagnosticsService> {
+        let service =
+            DiagnosticsService { shared: Arc::clone(&self.shared), warnings, probed: Arc::default() };
         DiagnosticsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 }
@@ -53,8 +55,9 @@ impl Diagnostics for DiagnosticsService {
             first_slot: era.first_slot.unwrap_or_default(),
         });
         let unreachable = found.unreachable.into_iter().map(absence).collect();
-        let (eras, upkeep) = (eras.collect(), self.upkeep.clone());
-        let disk_warning = tokio::task::spawn_blocking(move || upkeep.warnings()).await.unwrap_or_default();
+        let (eras, warnings) = (eras.collect(), Arc::clone(&self.warnings));
+        let disk_warning =
+            tokio::task::spawn_blocking(move || warnings().join("; ")).await.unwrap_or_default();
         let refuses_new_work = group.system().is_some_and(|system| system.cluster.is_disk_full());
         Ok(Response::new(Inspection {
             eras,
@@ -87,7 +90,7 @@ async fn probe(shared: &Shared) -> ProbeWriteReply {
     let before = shared.group.published_status().applied;
     let mut error = format!("timed out after {} s", PROBE_TIMEOUT.as_secs());
     let attempts = async {
-        while let Err(failure) = write(shared).await {
+        while let Err(failure) = shared.execute_no_op().await {
             error = failure.to_string();
             sleep(RETRY_INTERVAL).await;
         }
@@ -97,9 +100,4 @@ async fn probe(shared: &Shared) -> ProbeWriteReply {
     }
     let progressed = error.is_empty() || shared.group.published_status().applied > before;
     ProbeWriteReply { error, progressed, cached: false }
-}
-
-async fn write(shared: &Shared) -> Result<(), Failure> {
-    let _pass = shared.gate.pass().await;
-    shared.group.execute_no_op().await.map(drop)
 }

@@ -98,6 +98,11 @@ impl Shared {
             None => Ok(()),
         }
     }
+
+    async fn execute_no_op(&self) -> Result<(), Failure> {
+        let _pass = self.gate.pass().await;
+        self.group.execute_no_op().await.map(drop)
+    }
 }
 
 impl Service {
@@ -134,6 +139,11 @@ impl Service {
     pub(crate) async fn execute_control(&self, entry: Bytes) -> Result<Bytes, Failure> {
         let _pass = self.shared.gate.pass().await;
         self.shared.group.execute_unchecked(entry).await
+    }
+
+    /// The same for an entry that only advances the log.
+    pub(crate) async fn execute_no_op(&self) -> Result<(), Failure> {
+        self.shared.execute_no_op().await
     }
 
     /// Rejects new calls, and waits up to `timeout` for those in flight.

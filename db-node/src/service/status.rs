@@ -24,7 +24,8 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     reply.node.clone_from(&shared.options.node);
     reply.database = shared.options.database.into();
     (reply.disk_bytes, reply.syncs) = (disk.bytes, disk.syncs);
-    if request.checksum {
+    // A node that could not load its data has no protocol, and no state to sum up.
+    if request.checksum && (status.protocol.is_some() || !shared.group.is_stopped()) {
         let computed = shared.group.checksum_at(request.checksum_at).await;
         let (applied, checksum) = computed.map_err(|failure| match failure {
             Failure::Overloaded { .. } => Status::resource_exhausted("too many checksum requests in flight"),

@@ -17,7 +17,6 @@ use prost::Message;
 use tokio::time::timeout;
 
 use crate::args::Kind;
-use crate::node::barrier_query;
 
 pub(super) struct Own {
     pub kind: Kind,
@@ -82,7 +81,7 @@ impl Own {
     }
 
     async fn read(&self) -> Option<Contents> {
-        let totals = self.query(barrier_query(self.kind)).await?;
+        let totals = self.query(self.kind.barrier_query()).await?;
         if self.group.shop().borrow().1.record.as_ref().is_some_and(|record| record.financial.is_some()) {
             return Some(Contents::default());
         }

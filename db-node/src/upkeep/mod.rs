@@ -44,27 +44,27 @@ impl Upkeep {
     ) -> Upkeep {
         let scrub_warning = watch::Sender::default();
         let upkeep = Upkeep { kind, name: name.into(), group, directory, scrub_warning, stop: stop.clone() };
-        upkeep.report_damage(upkeep.directory.damage());
+        upkeep.directory.damage().inspect(|cause| report_damage(&upkeep.group, cause));
         let tasks = join(upkeep.clone().watch(), scrub::run(upkeep.clone(), Schedule::of(config, name)));
         spawn(stop.run_until_cancelled_owned(tasks).map(drop));
         upkeep
     }
 
-    /// Follows the end of the member. If that failed with a corrupt or deleted directory, it waits for the shutdown: a
-    /// restart would only fail again or start empty, while a running process can tell what is wrong.
+    /// Follows the end of the member. If that failed with a corrupt or deleted directory, it waits for the end of the run:
+    /// a restart would only fail again or start empty, while a running process can tell what is wrong and ask for a repair.
     pub(crate) async fn finish(self, outcome: &anyhow::Result<()>) {
         if self.check().await
             && let Err(error) = outcome
         {
-            tracing::error!(%error, "this node has stopped replicating, and stays up only to report its alarm");
+            tracing::error!(%error, "this node has stopped replicating, and stays up because of its alarm");
             self.stop.cancelled().await;
         }
     }
 
     /// What to tell an operator about the disk, short of an alarm. Blocks.
-    pub(crate) fn warnings(&self) -> String {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> + use<> {
         let warnings = [disk_space::warning(self.directory.path()), self.scrub_warning.borrow().clone()];
-        Vec::from_iter(warnings.into_iter().flatten()).join("; ")
+        warnings.into_iter().flatten()
     }
 
     async fn watch(self) {
@@ -95,31 +95,10 @@ impl Upkeep {
             );
             self.group.alarms().set(AlarmKind::Deleted, Some(detail));
         }
-        self.report_damage(damage.clone());
-        is_deleted || damage.is_some()
-    }
-
-    fn report_damage(&self, cause: Option<String>) {
-        let Some(cause) = cause else { return };
-        let remedy = remedy(self.kind, &self.name, self.group.members().members.len());
-        self.group.alarms().set(AlarmKind::Damaged, Some(format!("its data is corrupt: {cause}. {remedy}")));
+        damage.inspect(|cause| report_damage(&self.group, cause)).is_some() || is_deleted
     }
 }
 
-/// The ways out of corruption, starting with the one that loses least.
-fn remedy(kind: Kind, name: &str, members: usize) -> String {
-    let last_resort = match kind {
-        Kind::Financial => "start the ledger with no data, and run `agora recover financial`",
-        Kind::Customer | Kind::Product => "restore a backup",
-    };
-    let first = match members {
-        1 => format!(
-            "It has no replica: check the disk, stop the node and run `agora recover {name} --into DIR`"
-        ),
-        _ => format!(
-            "Check the disk, and run `agora replace-node {name}`. If the group has no majority or no sound \
-             member left, stop it and run `agora recover NODE --into DIR` with its best member"
-        ),
-    };
-    format!("{first}. If that can't read the data, {last_resort}")
+pub(crate) fn report_damage(group: &GroupHandle, cause: &str) {
+    group.alarms().set(AlarmKind::Damaged, Some(format!("its data is corrupt: {cause}")));
 }

@@ -11,10 +11,9 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::StorageError;
-use crate::names::LOCK;
+use crate::names::{LOCK, MARK};
 use crate::sync::{sync_all, sync_directory};
 
-const MARK: &str = "damaged";
 const CAUSE_BYTES_MAX: u64 = 1024;
 
 #[derive(Debug, Default)]

@@ -11,11 +11,10 @@ use crate::identity::{self, DiskId, Identity};
 use crate::identity_file::{self, IdentityFile, Phase};
 use crate::lock::DirectoryLock;
 use crate::log::{Log, Medium};
-use crate::names::SCRATCH;
+use crate::names::{self, LOG, REPAIRS, SCRATCH};
+use crate::repairs::Repair;
 use crate::state::{FIRST_GENERATION, StateStore};
 use crate::sync::sync_directory;
-
-const LOG: &str = "log";
 
 /// An open data directory. It stays locked until it, its log and its state store are all dropped.
 #[derive(Clone, Debug)]
@@ -48,6 +47,7 @@ impl Directory {
     ) -> Result<Directory, StorageError> {
         let path = path.as_ref();
         fs::create_dir_all(path).map_err(StorageError::io(path, "create the directory"))?;
+        Repair::undo_interrupted(path)?;
         let read_own = || match identity_file::read(path)? {
             Some(found) if found.identity != *identity => Err(StorageError::Foreign {
                 directory: path.to_owned(),
@@ -186,7 +186,10 @@ fn sync_ancestors(path: &Path) -> Result<(), StorageError> {
 fn ensure_empty(path: &Path) -> Result<(), StorageError> {
     let failed = StorageError::io(path, "list the directory");
     for entry in fs::read_dir(path).map_err(&failed)? {
-        if !identity_file::may_precede_identity(&entry.map_err(&failed)?.file_name()) {
+        let name = entry.map_err(&failed)?.file_name();
+        // A repair takes only the data, and leaves whatever else the directory holds.
+        let is_left_by_repair = path.join(REPAIRS).is_dir() && !names::is_data(&name);
+        if !identity_file::may_precede_identity(&name) && !is_left_by_repair {
             return Err(StorageError::NotADataDirectory { directory: path.to_owned() });
         }
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::error::StorageError;
 use crate::identity::{DiskId, FORMAT, HISTORY_FORMAT, Identity, OLDEST_FORMAT};
-use crate::names::LOCK;
+use crate::names::{IDENTITY, LOCK};
 use crate::sync::{sync_all, sync_directory};
 use crate::uncached;
 
@@ -28,7 +28,6 @@ pub(crate) enum Phase {
     Complete,
 }
 
-pub(crate) const NAME: &str = "identity";
 const NEW_NAME: &str = "identity.new";
 
 /// Whether a directory without an identity file may contain this name: a leftover of an interrupted first
@@ -69,14 +68,14 @@ pub(crate) fn prepare(directory: &Path, found: &IdentityFile) -> Result<(), Stor
 
 /// The second half of [`write()`]. On failure a restart may find either file.
 pub(crate) fn publish(directory: &Path) -> Result<(), StorageError> {
-    let renamed = fs::rename(directory.join(NEW_NAME), directory.join(NAME));
+    let renamed = fs::rename(directory.join(NEW_NAME), directory.join(IDENTITY));
     renamed.map_err(StorageError::io(directory, "write the identity file"))?;
     sync_directory(directory)
 }
 
 /// `None` if there is no identity file.
 pub(crate) fn read(directory: &Path) -> Result<Option<IdentityFile>, StorageError> {
-    let bytes = match uncached::read(&directory.join(NAME)) {
+    let bytes = match uncached::read(&directory.join(IDENTITY)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(StorageError::reading(directory, "read the identity file")(error)),
@@ -160,7 +159,7 @@ mod tests {
         let (disk, phase) = (DiskId::random(), Phase::Complete);
         let found = IdentityFile { format: FORMAT, identity, disk, state: 7, phase };
         write(directory.path(), &found).unwrap();
-        let path = directory.path().join(NAME);
+        let path = directory.path().join(IDENTITY);
         let good = fs::read(&path).unwrap();
         for at in 0..good.len() - 1 {
             let mut bad = good.clone();

@@ -8,6 +8,7 @@
 //!   unchanged parts.
 //! - `history-ID/`: the tables that outgrow RAM.
 //! - `damaged`, once corruption was found.
+//! - `repairs/`, once the node has repaired itself.
 //!
 //! The WAL is in plain files by default; sled ([`Medium`]) about doubles the sync latency. Checkpoints avoid
 //! sled, which takes almost three times the space even for sorted input, and never returns it.
@@ -37,6 +38,7 @@ mod large_file;
 mod lock;
 mod log;
 mod names;
+mod repairs;
 mod state;
 mod sync;
 mod sync_window;
@@ -57,4 +59,5 @@ pub use sync::syncs;
 pub mod internal {
     pub use crate::error::REMEDIES;
     pub use crate::free_space::check_room;
+    pub use crate::repairs::Repair;
 }

@@ -34,6 +34,7 @@ const GAUGES: &[(&str, &str)] = &[
     ("agora_last_backup_timestamp_seconds", "When the last backup finished; 0 if there was none"),
     ("agora_purchases_unfinished", "Purchases in flight or owed a void, in the whole cluster"),
     ("agora_ready", "1 if this node serves"),
+    ("agora_recent_repairs", "How often this node has repaired itself in the last day"),
     (
         "agora_refunds_unfinished",
         "Cancelled or refunded lines whose money is not back yet, in the whole cluster",

@@ -46,7 +46,8 @@ impl Exporter {
             .with_batch_exporter(exporter)
             .with_resource(resource.build())
             .build();
-        crate::span::TRACER.get_or_init(|| provider.tracer("agora"));
+        let tracer = provider.tracer("agora");
+        *crate::span::TRACER.get_or_init(|| tracer.clone().into()).write() = tracer.clone();
         Ok(Some(Exporter(provider)))
     }
 }

@@ -10,11 +10,13 @@ use opentelemetry::trace::{SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue, Value};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracer;
+use parking_lot::RwLock;
 
 /// The HTTP header.
 pub const TRACEPARENT: &str = "traceparent";
 
-pub(crate) static TRACER: OnceLock<SdkTracer> = OnceLock::new();
+/// That of the latest exporter, since a node that repairs itself starts another.
+pub(crate) static TRACER: OnceLock<RwLock<SdkTracer>> = OnceLock::new();
 
 /// One operation in a trace, which ends when dropped. The default is outside any trace, and costs nothing.
 #[derive(Debug, Default)]
@@ -40,8 +42,8 @@ impl Span {
 
     fn start(name: impl FnOnce() -> String, kind: SpanKind, parent: Option<Context>) -> Span {
         let Some(tracer) = TRACER.get() else { return Span(parent.map(Box::new)) };
-        let parent = parent.unwrap_or_default();
-        let span = tracer.span_builder(name()).with_kind(kind).start_with_context(tracer, &parent);
+        let (tracer, parent) = (tracer.read(), parent.unwrap_or_default());
+        let span = tracer.span_builder(name()).with_kind(kind).start_with_context(&*tracer, &parent);
         Span(Some(Box::new(parent.with_span(span))))
     }
 

@@ -21,6 +21,7 @@ pub mod accounts;
 pub mod items;
 pub mod limits;
 pub mod links;
+pub mod members;
 
 /// The time after which a test counts as hung. Machine stalls can get a customer node excluded repeatedly,
 /// for 30 s each time.
@@ -106,7 +107,7 @@ impl Nodes {
         command.args(self.arguments(role, name)).envs(allocator_setting(role));
         command.stdin(Stdio::null()).env(
             "AGORA_LOG",
-            "error,agora_group_sequencer=info,agora_group_raft::election=info,\
+            "error,agora_group_sequencer=info,agora_db_node::repair=info,agora_group_raft::election=info,\
              agora_group_raft::start=info,agora_group_raft::status=info,openraft=off",
         );
         command

@@ -19,11 +19,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_db_node::internal::start_ledger;
+use agora_db_node::internal::{Run, start_ledger, supervise};
 use agora_net::Acceptor;
 use agora_process::internal::{ClusterConfig, bind_server};
-use agora_process::{Role, Server, connections_possible, run_program, shutdown_signal};
-use anyhow::Context;
+use agora_process::{Role, Server, connections_possible, run_program};
 use clap::Parser;
 use futures::FutureExt;
 use tokio::net::TcpListener;
@@ -40,8 +39,6 @@ use crate::connections::{Connections, HttpService, Timeouts};
 /// Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;
 const TIMEOUTS: Timeouts = Timeouts { idle: Duration::from_secs(120), request: Duration::from_secs(30) };
-/// Blocking tasks must not keep a stopped service alive.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The financial service of an Agora cluster: authorizes, voids and refunds payments over SOAP 1.1.
 ///
@@ -75,22 +72,20 @@ pub fn financial_main(args: Vec<OsString>) -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let config = ClusterConfig::read(&arguments.config)?;
-    config.find(Role::Financial, &arguments.name)?;
-    let decisions = Decisions {
-        approval_rate: arguments.approval_rate.unwrap_or(config.financial.approval_rate),
-        seed: arguments.seed.unwrap_or(config.financial.seed),
-    };
-    let runtime = agora_process::runtime().context("can't start a runtime")?;
-    let served = runtime.block_on(async {
-        let stop = shutdown_signal().context("can't listen for signals")?;
-        let bound = stop.run_until_cancelled(bind_server(&config, Role::Financial, &arguments.name)).await;
-        let Some(server) = bound.transpose()? else { return Ok(()) };
-        tracing::info!(name = arguments.name, approval_rate = decisions.approval_rate, "financial service");
-        serve_on(server, &config, &arguments.name, config.data_of(&arguments.name), decisions, stop).await
-    });
-    runtime.shutdown_timeout(CLOSE_TIMEOUT);
-    served
+    let Arguments { name, config: file, approval_rate, seed } = arguments;
+    supervise(file, name, &|run| {
+        let (name, config) = (name.clone(), Arc::clone(&run.config));
+        let decisions = Decisions {
+            approval_rate: approval_rate.unwrap_or(config.financial.approval_rate),
+            seed: seed.unwrap_or(config.financial.seed),
+        };
+        Box::pin(async move {
+            let bound = run.stop.run_until_cancelled(bind_server(&config, Role::Financial, &name)).await;
+            let Some(server) = bound.transpose()? else { return Ok(()) };
+            tracing::info!(name, approval_rate = decisions.approval_rate, "financial service");
+            serve_on(server, run, &name, config.data_of(&name), decisions).await
+        })
+    })
 }
 
 /// Serves the ledger in `data` as a group of one until `stop` is cancelled, then shuts down gracefully.
@@ -117,7 +112,8 @@ pub async fn serve(
                 metrics: None,
                 exporter: None,
             };
-            serve_on(server, &config, &config.financial.members[0].name, data, decisions, stop).await
+            let name = config.financial.members[0].name.clone();
+            serve_on(server, Run::only(config, stop), &name, data, decisions).await
         })
     };
     tokio::task::spawn_blocking(run).await?
@@ -125,17 +121,17 @@ pub async fn serve(
 
 async fn serve_on(
     server: Server,
-    config: &ClusterConfig,
+    run: Run,
     name: &str,
     data: PathBuf,
     decisions: Decisions,
-    stop: CancellationToken,
 ) -> anyhow::Result<()> {
+    let stop = run.stop.clone();
     let probes = Probes::new(stop.clone());
     if let Some(listener) = server.metrics {
         tokio::spawn(agora_telemetry::serve(listener, probes.router()).boxed());
     }
-    let node = start_ledger(config, name, data, server.credentials.as_ref(), stop.clone()).await?;
+    let node = start_ledger(run, name, data, server.credentials.as_ref()).await?;
     probes.report_on(node.ledger());
     // The connection limit bounds this queue.
     let (grpc, diverted) = mpsc::unbounded_channel();

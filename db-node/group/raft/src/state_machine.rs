@@ -133,9 +133,11 @@ impl StateMachineStore {
         let applied_upto = progress.applied.map(|id| id.index);
         let upto = applied_upto.unwrap_or_default();
         if let Some(purged) = log.purged().filter(|purged| applied_upto < Some(*purged)) {
-            return Err(format!(
+            let why = format!(
                 "its entries up to {purged} were purged, but the state was applied up to {upto} only; the disk has lost data"
-            ));
+            );
+            replica.note_damage(&why);
+            return Err(why);
         }
         let (group, has_snapshot) = (Arc::default(), Arc::default());
         let store = StateMachineStore { replica, log, progress, applied, group, has_snapshot };

@@ -1,4 +1,4 @@
-//! A node's alarms: conditions that need an operator, and that may stop the node from serving.
+//! A node's alarms: conditions that an operator should know of, and that may stop the node from serving.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,14 +7,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use agora_proto::alarm::{Alarm, Kind};
 use agora_proto::message;
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
-const KINDS: [Kind; 5] = [Kind::Foreign, Kind::Damaged, Kind::Stuck, Kind::Deleted, Kind::NoRoom];
+const KINDS: [Kind; 6] =
+    [Kind::Foreign, Kind::Damaged, Kind::Stuck, Kind::Deleted, Kind::NoRoom, Kind::Repairing];
 
 /// The raised alarms, each with its cause and remedy. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Alarms {
     raised: Arc<RwLock<BTreeMap<(Kind, Origin), String>>>,
+    remedy: Arc<RwLock<Option<Remedy>>>,
+    changed: Arc<Notify>,
     is_unjudged: Arc<AtomicBool>,
+}
+
+/// What follows the cause in the alarm `Damaged`. It changes as the node tries to repair itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// What the node waits for.
+    Automatic(String),
+    /// What an operator has to do.
+    Manual(String),
 }
 
 /// Both may raise the same kind, and neither must clear the other's alarm.
@@ -35,6 +48,14 @@ impl Alarms {
         self.update(kind, Origin::Replication, detail);
     }
 
+    pub fn set_remedy(&self, remedy: Remedy) {
+        let is_new = self.remedy.write().replace(remedy.clone()).as_ref() != Some(&remedy);
+        if is_new && self.is_raised(Kind::Damaged) {
+            let (Remedy::Automatic(text) | Remedy::Manual(text)) = remedy;
+            tracing::warn!(alarm = label(Kind::Damaged), "{text}");
+        }
+    }
+
     /// Says whether the node has yet to find out if its group is foreign.
     #[doc(hidden)]
     pub fn set_unjudged(&self, is_unjudged: bool) {
@@ -51,7 +72,10 @@ impl Alarms {
             None => self.raised.write().remove(&(kind, origin)),
         };
         match (before, detail) {
-            (None, Some(detail)) => tracing::error!(alarm = label(kind), "{detail}"),
+            (None, Some(detail)) => {
+                tracing::error!(alarm = label(kind), "{detail}");
+                self.changed.notify_waiters();
+            }
             (Some(_), None) => tracing::info!(alarm = label(kind), "the alarm has ended"),
             _ => {}
         }
@@ -60,7 +84,36 @@ impl Alarms {
     pub fn list(&self) -> Vec<Alarm> {
         let mut raised = Vec::from_iter(self.raised.read().clone());
         raised.dedup_by_key(|((kind, _), _)| *kind);
-        raised.into_iter().map(|((kind, _), detail)| message!(Alarm { kind: kind.into(), detail })).collect()
+        raised.into_iter().map(|((kind, _), detail)| self.describe(kind, detail)).collect()
+    }
+
+    fn describe(&self, kind: Kind, detail: String) -> Alarm {
+        let (detail, is_automatic) = match self.remedy.read().as_ref().filter(|_| kind == Kind::Damaged) {
+            Some(Remedy::Automatic(remedy)) => (format!("{detail}. {remedy}"), true),
+            Some(Remedy::Manual(remedy)) => (format!("{detail}. {remedy}"), false),
+            None => (detail, kind == Kind::Repairing),
+        };
+        message!(Alarm { kind: kind.into(), detail, is_automatic })
+    }
+
+    /// Why the alarm `Damaged` is raised, without the remedy.
+    pub fn cause_of_damage(&self) -> Option<String> {
+        self.raised
+            .read()
+            .iter()
+            .find(|((kind, _), _)| *kind == Kind::Damaged)
+            .map(|(_, cause)| cause.clone())
+    }
+
+    pub async fn until_raised(&self, kind: Kind) {
+        loop {
+            // Made before the check, so that it misses no change after it.
+            let changed = self.changed.notified();
+            if self.is_raised(kind) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     pub fn is_raised(&self, kind: Kind) -> bool {
@@ -69,20 +122,26 @@ impl Alarms {
 
     /// Why the node takes no commands, and so is not ready.
     pub fn against_commands(&self) -> Option<String> {
-        self.first_except(&[Kind::NoRoom])
+        self.first_except(&[Kind::NoRoom]).map(|(kind, detail)| self.describe(kind, detail).detail)
+    }
+
+    /// The same in a word.
+    pub fn against_commands_label(&self) -> Option<String> {
+        self.first_except(&[Kind::NoRoom]).map(|(kind, _)| label(kind))
     }
 
     /// Why it answers no queries. Without its directory it still does, because it may hold the last copy.
     pub fn against_queries(&self) -> Option<String> {
         self.first_except(&[Kind::NoRoom, Kind::Deleted])
+            .map(|(kind, detail)| self.describe(kind, detail).detail)
     }
 
-    fn first_except(&self, harmless: &[Kind]) -> Option<String> {
+    fn first_except(&self, harmless: &[Kind]) -> Option<(Kind, String)> {
         self.raised
             .read()
             .iter()
             .find(|((kind, _), _)| !harmless.contains(kind))
-            .map(|(_, detail)| detail.clone())
+            .map(|((kind, _), detail)| (*kind, detail.clone()))
     }
 
     /// Sets the gauge of each kind.
@@ -110,7 +169,10 @@ mod tests {
             alarms.set(kind, None);
             stops
         });
-        assert_eq!(stops, [(true, true), (true, true), (true, true), (true, false), (false, false)]);
+        assert_eq!(
+            stops,
+            [(true, true), (true, true), (true, true), (true, false), (false, false), (true, true)]
+        );
         assert_eq!(alarms.list(), []);
     }
 }

@@ -15,8 +15,7 @@ use crate::retention::Retention;
 use crate::snapshot::{Progress, needed_bytes};
 
 const OLD_COPY: &str = "its data directory is an old copy, which lacks later votes and acknowledged writes, so it takes \
-     no part in its group: run `agora replace-node`, which moves the directory aside. If the \
-     other nodes are no majority, run `agora recover` on the one with the newest data";
+     no part in its group";
 
 /// A node's view of its group. Positions are slots or log indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -116,6 +116,10 @@ pub fn start(
     let applied = position.as_deref().and_then(position::read);
     let durable = restore::restore(&log, kind.version, disk, members, applied).map_err(|why| match why {
         RestoreError::Unapplied => Unapplied { directory: path.clone() }.into(),
+        RestoreError::Broken(_) | RestoreError::Missing(_) | RestoreError::StateBehindLog { .. } => {
+            replica.note_damage(&why.to_string());
+            log_failed(why)
+        }
         why => log_failed(why),
     })?;
     AnotherPlace::check(&path, restore::member_of_disk(&durable), own_id)?;

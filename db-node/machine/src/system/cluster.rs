@@ -11,7 +11,9 @@ use crate::dedup::ANSWERS_BYTES_MAX;
 pub const FIRST_CLUSTER_VERSION: u32 = agora_identity::FIRST_VERSION;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
-pub const CLUSTER_VERSION: u32 = CHECKOUT;
+pub const CLUSTER_VERSION: u32 = REPAIRS;
+/// Adds the grant by which a damaged member repairs itself.
+pub const REPAIRS: u32 = 12;
 /// Binds a purchase to the cart that the buyer saw. Adds the correction of a tracking note, and the password reset.
 pub const CHECKOUT: u32 = 11;
 /// Adds the sellers' feeds of order events. A purchase records the SKU, title and image of each line.

@@ -1,9 +1,11 @@
-//! The system tables that each database keeps beside its own: cluster settings, the shop's identity and deduplication.
+//! The system tables that each database keeps beside its own: cluster settings, the shop's identity, deduplication and
+//! the grant for repairs.
 //!
 //! They stay empty until the first control entry, so a log without one replays as it always did.
 
 mod call;
 pub(crate) mod cluster;
+pub(crate) mod repair;
 mod sessions;
 mod shares;
 pub(crate) mod shop;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::ANSWER_KEPT;
+use agora_proto::repair::State as RepairState;
 use agora_proto::shop::{State as ShopState, change};
 use agora_proto::system::{Control, Header, Report, Sequence, control};
 use agora_sabotage::Promise;
@@ -40,6 +43,7 @@ const USAGE: TableId = TableId(244);
 const SKIPPED: TableId = TableId(245);
 const USER_SESSIONS: TableId = TableId(246);
 const SHOP: TableId = TableId(247);
+const REPAIRS: TableId = TableId(248);
 
 /// Starts a control entry. No protobuf message starts with 0, so `check` refuses it from clients.
 const CONTROL: &[u8] = b"\0control";
@@ -100,6 +104,8 @@ pub struct System {
     shop_row: Table<(), Vec<u8>>,
     /// That row, decoded.
     shop: Arc<ShopState>,
+    /// A [`RepairState`] in protobuf, from the first repair on.
+    repairs: Table<(), Vec<u8>>,
 }
 
 impl Default for System {
@@ -113,6 +119,7 @@ impl Default for System {
             usage: HourlyUsage::new(USAGE),
             shop_row: Table::new(SHOP),
             shop: Arc::default(),
+            repairs: Table::new(REPAIRS),
         }
     }
 }
@@ -131,7 +138,9 @@ impl System {
             }
             self.time.insert((), now.0);
         }
-        let Some(control) = control else { return self.apply_to_shop(command) };
+        let Some(control) = control else {
+            return self.apply_to_repairs(now, command) || self.apply_to_shop(command);
+        };
         let was_first = self.cluster.version == FIRST_CLUSTER_VERSION && self.cluster.id_floor == 0;
         let mut shop = ShopState::clone(&self.shop);
         let cluster = Arc::make_mut(&mut self.cluster);
@@ -151,6 +160,24 @@ impl System {
         self.cluster_row.insert((), cluster.clone());
         self.update_shop(|state| *state = shop);
         true
+    }
+
+    /// Returns true if the entry concerns the grant for repairs.
+    fn apply_to_repairs(&mut self, now: Timestamp, command: &[u8]) -> bool {
+        let Some(entry) = repair::parse(command).filter(|_| self.cluster.version >= cluster::REPAIRS) else {
+            return false;
+        };
+        let row = self.repairs.get(&()).map_or(&[][..], Vec::as_slice);
+        let mut state = RepairState::decode(row).unwrap_or_default();
+        repair::apply(&mut state, now, &entry);
+        self.repairs.insert((), state.encode_to_vec());
+        true
+    }
+
+    /// The response to a control entry that was just applied, unless it is the database's plain acknowledgement.
+    #[doc(hidden)]
+    pub fn response(&self, command: &[u8]) -> Option<Bytes> {
+        repair::parse(command).and(self.repairs.get(&())).map(|state| state.clone().into())
     }
 
     /// Returns true if the entry is a change of the shop's record.
@@ -375,6 +402,7 @@ impl System {
         self.skipped_ms.take_changes(changes);
         self.sessions.user_rows.take_changes(changes);
         self.shop_row.take_changes(changes);
+        self.repairs.take_changes(changes);
     }
 
     /// All records in key order.
@@ -388,11 +416,12 @@ impl System {
             .chain(self.skipped_ms.records())
             .chain(self.sessions.user_rows.records())
             .chain(self.shop_row.records())
+            .chain(self.repairs.records())
     }
 
     /// Whether `table` is a system table.
     pub fn owns(table: TableId) -> bool {
-        (CLUSTER..=SHOP).contains(&table)
+        (CLUSTER..=REPAIRS).contains(&table)
     }
 
     /// Loads a record. [`System::index`] must follow the last one.
@@ -418,6 +447,7 @@ impl System {
                 self.shop = Arc::new(shop.map_err(|error| record.corrupt(error.to_string()))?);
                 Ok(())
             }
+            REPAIRS => self.repairs.load(record),
             _ => Err(record.corrupt("not a system table")),
         }
     }

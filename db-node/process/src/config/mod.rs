@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use frontends::{Accounts, Shop};
 pub use members::{MemberIds, Membership};
 pub use network::{Http, Network, Tls};
-pub use settings::{Admission, History, Links, Log, LogStore, Timing};
+pub use settings::{Admission, History, Links, Log, LogStore, Repair, Timing};
 
 const FILE_MEBIBYTES: u64 = 1;
 /// The launcher's subdirectories of the data directory: for its lock and socket, and for process output.
@@ -81,6 +81,9 @@ pub struct ClusterConfig {
     /// The database nodes' history store.
     #[serde(default, skip_serializing_if = "is_default")]
     pub history: History,
+    /// Whether damaged nodes repair themselves.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub repair: Repair,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

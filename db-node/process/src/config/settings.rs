@@ -1,4 +1,4 @@
-//! The cluster file's `[links]`, `[admission]`, `[log]`, `[history]` and `[timing]`.
+//! The cluster file's `[links]`, `[admission]`, `[log]`, `[history]`, `[repair]` and `[timing]`.
 
 use serde::{Deserialize, Serialize};
 
@@ -159,6 +159,20 @@ impl History {
                 "`scrub_interval_s` under [history] is {value}, but must be from 1 to {SCRUB_INTERVAL_MAX_S}"
             )),
         }
+    }
+}
+
+/// What a node does about a corrupt directory, or an old copy of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Repair {
+    /// Whether it replaces its own data, rather than wait for an operator.
+    pub automatic: bool,
+}
+
+impl Default for Repair {
+    fn default() -> Self {
+        Repair { automatic: true }
     }
 }
 

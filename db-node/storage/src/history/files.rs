@@ -13,7 +13,7 @@ use crate::state::StateStore;
 use crate::sync::sync_directory;
 use crate::uncached;
 
-const PREFIX: &str = "history-";
+const PREFIX: &str = crate::names::HISTORY_PREFIX;
 
 pub(super) fn path(directory: &Path, id: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{id:016x}"))

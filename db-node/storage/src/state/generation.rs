@@ -15,7 +15,7 @@ use super::merge::merged;
 use crate::error::StorageError;
 use crate::sync::sync_directory;
 
-const PREFIX: &str = "state-";
+const PREFIX: &str = crate::names::STATE_PREFIX;
 
 /// A state on disk.
 #[derive(Debug)]

@@ -273,7 +273,7 @@ impl StateStore {
     /// Notices if the identity file or the current generation was deleted.
     pub(crate) fn require_files(&self) {
         let (current, lock) = (self.inner.current(), &self.inner.lock);
-        lock.condition.require(&lock.path.join(identity_file::NAME));
+        lock.condition.require(&lock.path.join(crate::names::IDENTITY));
         let generation = generation::path(&lock.path, current.generation.number);
         for file in [checkpoint::MANIFEST, DATABASE_FILE] {
             lock.condition.require(&generation.join(file));

@@ -285,6 +285,12 @@ impl Replica {
         self.core.disk.files()?.damage()
     }
 
+    /// Marks its directory as corrupt, for a loss that only the protocol can see.
+    #[doc(hidden)]
+    pub fn note_damage(&self, what: &str) {
+        self.core.disk.files().inspect(|files| files.note_damage(&self.core.disk.corrupt(what)));
+    }
+
     /// A recent estimate of a snapshot's size, or 0 before the first. It never blocks.
     #[doc(hidden)]
     pub fn snapshot_bytes(&self) -> u64 {

@@ -1,0 +1,123 @@
+//! After its data was set aside, a node keeps its grant while it catches up, and then checks the result.
+
+use std::time::Duration;
+
+use agora_machine::internal::GRANT_LASTS;
+use agora_proto::alarm::Kind as AlarmKind;
+use agora_proto::database::StatusRequest;
+use agora_proto::database::database_client::DatabaseClient;
+use agora_storage::StorageError;
+use agora_storage::internal::Repair;
+use futures::TryFutureExt;
+use futures::future::{join_all, join3};
+use tokio::time::{sleep, timeout};
+
+use super::peers::{Peer, TIMEOUT};
+use super::{Repairer, is_recent};
+
+const POLL: Duration = Duration::from_millis(20);
+/// A grant outlasts one lost renewal.
+const RENEW_INTERVAL: Duration = Duration::from_secs(GRANT_LASTS.as_secs() / 4);
+/// The peers get about this long to start waiting for the position of a checksum.
+const LEAD: Duration = Duration::from_millis(300);
+/// A checksum reads all history.
+const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The time between comparisons doubles up to this.
+const RETRY_MAX: Duration = Duration::from_secs(600);
+
+impl Repairer {
+    /// Does nothing unless the directory holds old data.
+    pub(super) async fn finish(&self) {
+        let repairs = self.repairs.clone();
+        let has_old_data = tokio::task::spawn_blocking(move || repairs.iter().any(Repair::has_old_data));
+        if !has_old_data.await.unwrap_or(false) {
+            return;
+        }
+        tokio::select! {
+            () = self.until_voter() => {}
+            () = self.keep_grant() => {}
+        }
+        let mut retry = LEAD;
+        while let Err(why) = self.compare().and_then(|()| self.delete_old_data()).await {
+            tracing::info!(why, "keeping the old data for now");
+            *self.delay.lock() = Some(format!("it keeps the data from before its repair, because {why}"));
+            sleep(retry).await;
+            retry = RETRY_MAX.min(2 * retry);
+        }
+        *self.delay.lock() = None;
+        tracing::info!(
+            "the repair is complete: the checksum equals the others', and the old data is deleted"
+        );
+    }
+
+    async fn until_voter(&self) {
+        while let Some(why) = self.group.protocol_status().not_ready_because {
+            self.group.alarms().set(AlarmKind::Repairing, Some(format!("it is repairing itself: {why}")));
+            sleep(POLL).await;
+        }
+        self.group.alarms().set(AlarmKind::Repairing, None);
+    }
+
+    /// Renews only after progress, so that a repair that is stuck does not hold up the others.
+    async fn keep_grant(&self) {
+        let progress = || (self.group.protocol_status().applied, self.group.snapshot_progress());
+        let mut before = progress();
+        loop {
+            sleep(RENEW_INTERVAL).await;
+            if std::mem::replace(&mut before, progress()) != before {
+                let config = self.current_config().await;
+                let renew =
+                    async |peer: Peer| timeout(TIMEOUT, peer.repairs().renew(self.request(&config))).await;
+                join_all(self.peers(&config).into_iter().map(renew)).await;
+            }
+        }
+    }
+
+    /// Checks that this node and the sound peers have one checksum at one position, and that they are a majority.
+    async fn compare(&self) -> Result<(), String> {
+        let applied = || self.group.protocol_status().applied;
+        let before = applied();
+        sleep(LEAD).await;
+        let position = applied() + 2 * applied().saturating_sub(before) + 1;
+        let advance = async {
+            sleep(LEAD).await;
+            // An idle group would not get there by itself.
+            while applied() < position && self.service.execute_no_op().await.is_ok() {
+                sleep(POLL).await;
+            }
+        };
+        let peers = self.peers(&*self.current_config().await);
+        let theirs = join_all(peers.iter().map(|peer| checksum_of(peer, position)));
+        let (own, theirs, _) =
+            join3(self.group.checksum_at(position), theirs, timeout(TIMEOUT, advance)).await;
+        let (position, own) = own.map_err(|failure| format!("it has no checksum: {failure}"))?;
+        self.group.published_status().not_ready_because.map_or(Ok(()), Err)?;
+        let comparable = Vec::from_iter(theirs.into_iter().flatten().filter(|(_, at, _)| *at == position));
+        match comparable.iter().find(|(.., checksum)| *checksum != format!("{own:08x}")) {
+            Some((name, ..)) => {
+                Err(format!("its checksum differs from that of {name}: run `agora status --verify`"))
+            }
+            None if 2 * (comparable.len() + 1) > self.group.members().members.len() => Ok(()),
+            None => Err("too few of its peers have confirmed its checksum yet".into()),
+        }
+    }
+
+    async fn delete_old_data(&self) -> Result<(), String> {
+        let repairs = self.repairs.clone();
+        let delete = move || {
+            repairs.iter().try_for_each(Repair::delete_old_data)?;
+            repairs.iter().filter(|repair| !is_recent(repair)).for_each(Repair::forget);
+            Ok::<_, StorageError>(())
+        };
+        let deleted = tokio::task::spawn_blocking(delete).await.map_err(|_| "it is stopping")?;
+        deleted.map_err(|error| format!("it {error}"))
+    }
+}
+
+/// A sound peer's name, and its checksum with the position of that.
+async fn checksum_of(peer: &Peer, position: u64) -> Option<(&str, u64, String)> {
+    let (mut client, request) =
+        (DatabaseClient::new(peer.channel.clone()), StatusRequest { checksum: true, checksum_at: position });
+    let status = timeout(CHECKSUM_TIMEOUT, client.status(request)).await.ok()?.ok()?.into_inner();
+    status.ready.then_some((&peer.name, status.applied, status.checksum))
+}

@@ -1,0 +1,312 @@
+//! Real nodes that repair themselves, and those that must not.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agora_machine::internal::REPAIRS;
+use agora_process::Role;
+use agora_proto::alarm::Kind;
+use agora_storage::internal::Repair;
+use futures::future::join_all;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::nodes::members::{Members, until};
+use crate::nodes::seed;
+use crate::small_disk::SmallDisk;
+
+const DATABASES: [Role; 2] = [Role::Customer, Role::Product];
+
+impl Members {
+    /// Starts all, and returns once they have data and the highest cluster version that their file allows.
+    async fn open(&mut self) {
+        let all = Vec::from_iter(0..self.names.len());
+        self.start(&all);
+        self.until_ready(&all).await;
+        let version = self.nodes.file.log.max_cluster_version.unwrap_or(REPAIRS);
+        for name in &self.names {
+            let system = async || self.nodes.status(name, false).await?.system;
+            until("the version rises", async || {
+                system().await.is_some_and(|it| it.cluster_version >= version)
+            })
+            .await;
+        }
+        self.write(20).await;
+    }
+
+    async fn opened(role: Role, count: usize) -> Members {
+        let mut group = Members::new(role, count);
+        group.open().await;
+        group
+    }
+
+    fn data(&self, member: usize) -> PathBuf {
+        self.nodes.file.data_of(&self.names[member])
+    }
+
+    /// Restarts a node on a directory that it can't open.
+    fn corrupt(&mut self, member: usize) {
+        self.kill(&[member]);
+        flip_bit(&self.data(member).join("identity"), 60);
+        self.start(&[member]);
+    }
+
+    /// Restarts a node on a directory that opens, but in which it has once found corruption.
+    fn mark(&mut self, member: usize) {
+        self.kill(&[member]);
+        fs::write(self.data(member).join("damaged"), "a bad sector").unwrap();
+        self.start(&[member]);
+    }
+
+    fn repairs(&self, member: usize) -> Vec<Repair> {
+        Repair::all(&self.data(member)).unwrap()
+    }
+
+    /// Waits until a node has completed this many repairs. Each ends with a comparison of checksums.
+    async fn until_repaired(&self, member: usize, times: usize) {
+        let is_done = |all: Vec<Repair>| all.len() == times && !all.iter().any(Repair::has_old_data);
+        until("it is repaired", async || is_done(self.repairs(member))).await;
+        self.until_ready(&[member]).await;
+    }
+
+    /// Waits until a node gives this reason for not repairing itself, and checks that it has not.
+    async fn until_refused(&self, member: usize, why: &str) {
+        self.until_unready(member, why).await;
+        assert!(self.alarm(member, Kind::Damaged).await.unwrap().contains("replace-node"));
+        assert!(self.data(member).join("damaged").exists());
+    }
+}
+
+fn flip_bit(path: &Path, at: usize) {
+    let mut bytes = fs::read(path).unwrap();
+    bytes[at] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_repairs_itself_behind_a_symlink_until_its_disk_has_failed_three_times() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::new(role, 3);
+        let (link, target) = (group.data(0), group.nodes.config().with_file_name("disk"));
+        [&target, &group.nodes.file.data].map(fs::create_dir).into_iter().for_each(Result::unwrap);
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        group.open().await;
+        for times in 1..=3 {
+            if times == 2 {
+                group.mark(0)
+            } else {
+                group.corrupt(0)
+            }
+            group.write(5).await;
+            group.until_repaired(0, times).await;
+        }
+        let log = group.nodes.log(&group.names[0]);
+        assert!(log.contains("a bad sector") && log.contains("its identity file"), "{log}");
+        assert!(link.is_symlink() && target.join("identity").exists());
+        // The repaired node makes a quorum.
+        group.kill(&[1]);
+        group.write(5).await;
+        group.start(&[1]);
+        group.mark(0);
+        group.until_refused(0, "its disk is failing").await;
+        assert_eq!(group.repairs(0).len(), 3);
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_of_three_wait_for_an_operator_to_replace_one() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::opened(role, 3).await;
+        // Otherwise the first would be repaired before the second is marked.
+        group.kill(&[2]);
+        group.mark(0);
+        group.mark(1);
+        group.start(&[2]);
+        group.until_refused(0, &format!("({role}-2: damaged)")).await;
+        group.until_refused(1, &format!("({role}-1: damaged)")).await;
+        group.write(5).await;
+        assert!(group.repairs(0).is_empty() && group.repairs(1).is_empty());
+        group.kill(&[0]);
+        group.nodes.delete_data(&group.names[0]);
+        group.start(&[0]);
+        group.until_repaired(1, 1).await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_waits_for_the_cluster_version_and_for_a_file_that_lists_a_majority() {
+    let mut group = Members::new(Role::Product, 3);
+    group.nodes.file.log.max_cluster_version = Some(REPAIRS - 1);
+    fs::write(group.nodes.config(), group.nodes.file.to_toml().unwrap()).unwrap();
+    group.open().await;
+    group.mark(0);
+    group.until_refused(0, "repairs need cluster version 12").await;
+
+    group.nodes.file.log.max_cluster_version = None;
+    let (current, mut stale) = (group.nodes.file.clone(), group.nodes.file.clone());
+    stale.product.truncate(2);
+    fs::write(group.nodes.config(), current.to_toml().unwrap()).unwrap();
+    group.nodes.set_cluster_file(&group.names[0], &stale);
+    group.kill(&[0, 1, 2]);
+    group.start(&[0, 1, 2]);
+    group.until_refused(0, "in its cluster file are no majority").await;
+    group.nodes.set_cluster_file(&group.names[0], &current);
+    group.until_repaired(0, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_node_exits_and_one_that_may_not_repair_itself_waits() {
+    let mut lone = Members::opened(Role::Product, 1).await;
+    lone.corrupt(0);
+    assert_eq!(lone.nodes.ended(&lone.names[0]).code(), Some(1));
+
+    let mut group = Members::opened(Role::Product, 3).await;
+    let file = group.nodes.file.to_toml().unwrap() + "[repair]\nautomatic = false\n";
+    fs::write(group.nodes.config(), file).unwrap();
+    group.mark(0);
+    group.until_refused(0, "a bad sector. Check the disk").await;
+    group.write(5).await;
+    assert_eq!((lone.repairs(0), group.repairs(0)), (vec![], vec![]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_on_the_data_of_another_group_keeps_it() {
+    let (mut group, mut other) =
+        tokio::join!(Members::opened(Role::Product, 3), Members::opened(Role::Product, 3));
+    other.kill(&[0, 1, 2]);
+    group.kill(&[0]);
+    group.nodes.delete_data(&group.names[0]);
+    fs::rename(other.data(0), group.data(0)).unwrap();
+    group.start(&[0]);
+    group.mark(0);
+    group.until_refused(0, "product-2, product-3: of another group").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn on_a_mount_point_a_repair_waits_for_room() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::new(role, 3);
+        let data = group.data(0);
+        let Some(disk) = SmallDisk::mount(&data) else {
+            return crate::skip::skip("mounting a tmpfs needs root");
+        };
+        group.open().await;
+        group.kill(&[0]);
+        disk.nearly_fill(9 << 20);
+        group.start(&[0]);
+        group.corrupt(0);
+        group.until_refused(0, "has no room for a snapshot").await;
+        fs::remove_file(disk.ballast()).unwrap();
+        group.until_repaired(0, 1).await;
+        group.kill(&[0]);
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn a_member_that_dies_with_the_grant_holds_up_the_next_only_until_it_expires() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::opened(role, 5).await;
+        group.corrupt(0);
+        until("it has begun", async || !group.repairs(0).is_empty()).await;
+        group.kill(&[0]);
+        group.mark(1);
+        group.until_unready(1, &format!("after {role}-1, whose turn it is")).await;
+        group.write(5).await;
+        assert_eq!(group.repairs(1), []);
+        group.until_repaired(1, 1).await;
+        group.start(&[0]);
+        group.until_repaired(0, 1).await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn kills_at_random_moments_of_a_repair_only_delay_it() {
+    let seed = seed();
+    join_all(DATABASES.map(async |role| {
+        let (mut group, mut random) = (Members::opened(role, 3).await, StdRng::seed_from_u64(seed));
+        for (member, times) in (1..=3).flat_map(|times| (0..3).map(move |member| (member, times))) {
+            group.mark(member);
+            while group.repairs(member).len() < times
+                || group.repairs(member).iter().any(Repair::has_old_data)
+            {
+                // Ever longer runs, so that the repair ends even on a slow machine.
+                let restarts = group.nodes.log(&group.names[member]).matches("bad sector").count() as u64;
+                tokio::time::sleep(Duration::from_millis(random.random_range(0..2000 + 20 * restarts))).await;
+                group.kill(&[member]);
+                group.write(1).await;
+                group.start(&[member]);
+            }
+            group.until_repaired(member, times).await;
+        }
+    }))
+    .await;
+}
+
+fn files(path: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn whichever_file_is_flipped_cut_short_or_lost_the_node_ends_whole() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::new(role, 3);
+        let file = group.nodes.file.to_toml().unwrap() + "[history]\nscrub_interval_s = 3\n";
+        fs::write(group.nodes.config(), file).unwrap();
+        group.open().await;
+        until("a scrub has written history", async || group.data(0).join("state-2").exists()).await;
+        for step in 0.. {
+            group.write(5).await;
+            group.kill(&[0]);
+            // So that no limit on repairs applies.
+            let _ = fs::remove_dir_all(group.data(0).join("repairs"));
+            let mut files = files(&group.data(0));
+            // Without its identity file, a directory may be anybody's.
+            files.retain(|path| !path.ends_with("identity") && path.metadata().unwrap().len() > 0);
+            files.sort();
+            let Some(path) = files.get(step / 3) else { break };
+            let length = path.metadata().unwrap().len();
+            println!("{role}: {} of {length} bytes, harm {}", path.display(), step % 3);
+            match step % 3 {
+                0 => flip_bit(path, length.min(64) as usize / 2),
+                1 => fs::File::options().write(true).open(path).unwrap().set_len(length.min(64) / 2).unwrap(),
+                _ => fs::remove_file(path).unwrap(),
+            }
+            group.start(&[0]);
+            until("all have one checksum", async || {
+                let all = join_all(group.names.iter().map(|name| group.nodes.status(name, true))).await;
+                let sums =
+                    all.into_iter().flatten().filter(|it| it.ready).map(|it| (it.applied, it.checksum));
+                let sums = Vec::from_iter(sums);
+                sums.len() == 3 && sums.iter().all(|sum| *sum == sums[0])
+            })
+            .await;
+        }
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_checksum_differs_keeps_its_old_data() {
+    if !agora_sabotage::ARMED {
+        return crate::skip::skip("it needs the feature `sabotage`");
+    }
+    let mut group = Members::opened(Role::Customer, 3).await;
+    group.kill(&[0]);
+    flip_bit(&group.data(0).join("identity"), 60);
+    // It applies the log differently from its peers.
+    let mut command = group.nodes.command(group.role, &group.names[0]);
+    command.env("AGORA_SABOTAGE", "no-dedup");
+    group.nodes.start_by(command, &group.names[0]);
+    until("it notices", async || group.nodes.log(&group.names[0]).contains("its checksum differs")).await;
+    assert!(group.repairs(0)[0].has_old_data());
+}
