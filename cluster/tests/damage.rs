@@ -23,11 +23,16 @@ pub struct Shop {
 
 impl Shop {
     pub async fn open(customer_nodes: usize, product_nodes: usize) -> Shop {
+        Shop::with_settings(customer_nodes, product_nodes, "").await
+    }
+
+    async fn with_settings(customer_nodes: usize, product_nodes: usize, settings: &str) -> Shop {
         let home = tempfile::tempdir().unwrap();
         let mut file = small_cluster_of(customer_nodes, product_nodes, &home.path().join("data"));
         file.financial.approval_rate = 1.0;
         let config = write(&file, home.path());
-        fs::write(&config, file.to_toml().unwrap() + "\n[history]\nscrub_interval_s = 2\n").unwrap();
+        fs::write(&config, file.to_toml().unwrap() + "\n[history]\nscrub_interval_s = 2\n" + settings)
+            .unwrap();
         let launcher = Launcher::up(&config);
         until_version(&file, CLUSTER_VERSION);
         let seller: SellerClient = sign_up(&file.seller, "sam").await;
@@ -71,7 +76,7 @@ impl Shop {
                     flipped.push(path);
                 }
             }
-            self.alarm(name, "damaged").is_some()
+            self.alarm(name, "damaged").is_some() || self.file.data_of(name).join("repairs").exists()
         });
         flipped
     }
@@ -102,8 +107,37 @@ fn last_byte(length: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_majority_with_rot_in_different_places_stays_marked_until_it_is_replaced_without_loss() {
+async fn running_nodes_with_rot_repair_themselves_and_health_warns_afterwards() {
     let shop = Shop::open(3, 3).await;
+    shop.buy().await;
+    let pids = shop.launcher.pids();
+    for name in ["customer-2", "product-2"] {
+        shop.rot(name, "/tables/", last_byte);
+        until("the old data is deleted", || {
+            shop.run(&format!("logs {name}")).1.contains("the repair is complete")
+        });
+        assert_eq!(shop.files(name, "/repairs/"), [] as [PathBuf; 0]);
+    }
+    shop.assert_whole(1).await;
+    assert_eq!(alive(&pids), pids);
+    until("health warns", || {
+        let (code, health) = shop.run("health");
+        code == 0 && health.contains("warning: customer-2, product-2: it has repaired itself once")
+    });
+    for (node, repairs) in shop.file.product.iter().zip([0, 1, 0]) {
+        let metrics =
+            reqwest::get(format!("http://{}/metrics", node.address)).await.unwrap().text().await.unwrap();
+        assert!(
+            metrics.contains(&format!("agora_recent_repairs{{database=\"product\"}} {repairs}\n")),
+            "{metrics}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_majority_with_rot_in_different_places_stays_marked_until_it_is_replaced_without_loss() {
+    // Otherwise the first node would be repaired before the second has its rot.
+    let shop = Shop::with_settings(3, 3, "[repair]\nautomatic = false\n").await;
     shop.buy().await;
     std::thread::scope(|scope| {
         for group in ["customer", "product"] {

@@ -7,7 +7,7 @@ use agora_group::GroupHandle;
 use agora_group::internal::{Running, spawn};
 use agora_net::{Acceptor, Credentials, Dialer};
 use agora_process::internal::{ClusterConfig, bind_server};
-use agora_storage::{Directory, StorageError};
+use agora_storage::Directory;
 use anyhow::anyhow;
 use futures::future::{BoxFuture, OptionFuture, join};
 use futures::stream::BoxStream;
@@ -98,13 +98,13 @@ type NotLoaded = (anyhow::Error, Option<String>);
 async fn load(
     kind: Kind,
     config: &ClusterConfig,
-    me: usize,
+    (me, name): (usize, &str),
     opened: anyhow::Result<Directory>,
     dialer: Dialer,
     routes: &mut RoutesBuilder,
 ) -> Result<Loaded, NotLoaded> {
     let directory = opened.map_err(|error| {
-        let damage = error.downcast_ref().and_then(StorageError::damage);
+        let damage = Directory::damage_of_unopened(&config.data_of(name), error.downcast_ref());
         (error, damage)
     })?;
     let started = member::start(kind, config, me, directory.clone(), dialer, routes).await;
@@ -126,19 +126,20 @@ impl Node {
         let (config, stop) = (&*Arc::clone(&run.config), run.stop.clone());
         let (me, address) = (member::id_of(kind, config, name)?, &config.find(kind.role(), name)?.1.address);
         let (mut routes, dialer) = (Routes::builder(), Dialer::new(credentials, kind.role().into()));
-        let (group, member, size) = match load(kind, config, me, opened, dialer.clone(), &mut routes).await {
-            Ok(Loaded { group, running, directory }) => {
-                let upkeep =
-                    Upkeep::start(kind, name, config, group.clone(), directory.clone(), stop.clone());
-                (group, Some((running, upkeep)), DiskSize::of(directory).await)
-            }
-            Err((_, Some(cause))) if run.may_repair() && config.members(kind.role()).len() > 1 => {
-                let group = member::stand_in();
-                upkeep::report_damage(&group, &cause);
-                (group, None, DiskSize::default())
-            }
-            Err((error, _)) => return Err(error),
-        };
+        let (group, member, size) =
+            match load(kind, config, (me, name), opened, dialer.clone(), &mut routes).await {
+                Ok(Loaded { group, running, directory }) => {
+                    let upkeep =
+                        Upkeep::start(kind, name, config, group.clone(), directory.clone(), stop.clone());
+                    (group, Some((running, upkeep)), DiskSize::of(directory).await)
+                }
+                Err((_, Some(cause))) if run.may_repair() && config.members(kind.role()).len() > 1 => {
+                    let group = member::stand_in();
+                    upkeep::report_damage(&group, &cause);
+                    (group, None, DiskSize::default())
+                }
+                Err((error, _)) => return Err(error),
+            };
         let guard = Guard::new(kind.store(), group.clone());
         probes.mount(group.clone(), &mut routes).await?;
         let watch_stuck = stuck::watch(group.clone(), kind.barrier_query().into());

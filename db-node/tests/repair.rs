@@ -1,5 +1,6 @@
 //! Real nodes that repair themselves, and those that must not.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,11 +8,14 @@ use std::time::Duration;
 use agora_machine::internal::REPAIRS;
 use agora_process::Role;
 use agora_proto::alarm::Kind;
+use agora_proto::shop::DescribeRequest;
+use agora_proto::shop::shop_client::ShopClient;
 use agora_storage::internal::Repair;
 use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::nodes::items::register_item;
 use crate::nodes::members::{Members, until};
 use crate::nodes::seed;
 use crate::small_disk::SmallDisk;
@@ -63,10 +67,15 @@ impl Members {
         Repair::all(&self.data(member)).unwrap()
     }
 
-    /// Waits until a node has completed this many repairs. Each ends with a comparison of checksums.
+    /// Whether a node has completed this many repairs. Each ends with a comparison of checksums.
+    fn is_repaired(&self, member: usize, times: usize) -> bool {
+        let repairs = self.repairs(member);
+        assert!(repairs.len() <= times, "{repairs:?}");
+        repairs.len() == times && !repairs.iter().any(Repair::has_old_data)
+    }
+
     async fn until_repaired(&self, member: usize, times: usize) {
-        let is_done = |all: Vec<Repair>| all.len() == times && !all.iter().any(Repair::has_old_data);
-        until("it is repaired", async || is_done(self.repairs(member))).await;
+        until("it is repaired", async || self.is_repaired(member, times)).await;
         self.until_ready(&[member]).await;
     }
 
@@ -186,6 +195,46 @@ async fn a_node_on_the_data_of_another_group_keeps_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_directory_is_deleted_keeps_its_open_files() {
+    let mut group = Members::opened(Role::Product, 3).await;
+    group.kill(&[1, 2]);
+    group.mark(0);
+    group.until_unready(0, "a bad sector").await;
+    fs::remove_file(group.data(0).join("lock")).unwrap();
+    group.until_refused(0, "because its directory was deleted").await;
+    group.start(&[1, 2]);
+    group.until_ready(&[1, 2]).await;
+    group.write(5).await;
+    assert_eq!(group.repairs(0), []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_that_is_not_the_shops_repairs_nobody() {
+    let mut group = Members::new(Role::Product, 3);
+    group.nodes.start_all();
+    let shop = async || {
+        let address = format!("http://{}", group.nodes.file.customer[0].address);
+        let mut client = ShopClient::connect(address).await.ok()?;
+        client.describe(DescribeRequest::default()).await.ok()?.into_inner().record?.product
+    };
+    until("the shop has a record", async || shop().await.is_some()).await;
+    group.kill(&[0, 1, 2]);
+    group.names.iter().for_each(|name| group.nodes.delete_data(name));
+    group.start(&[0, 1, 2]);
+    for member in 0..3 {
+        until("it is foreign", async || group.alarm(member, Kind::Foreign).await.is_some()).await;
+    }
+    for (harm, why) in [
+        (Members::mark as fn(&mut _, _), "because its group is not the shop's"),
+        (Members::corrupt, "product-2, product-3: foreign"),
+    ] {
+        harm(&mut group, 0);
+        until(why, async || group.alarm(0, Kind::Damaged).await.is_some_and(|it| it.contains(why))).await;
+        assert_eq!(group.repairs(0), []);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn on_a_mount_point_a_repair_waits_for_room() {
     join_all(DATABASES.map(async |role| {
@@ -232,19 +281,18 @@ async fn kills_at_random_moments_of_a_repair_only_delay_it() {
     let seed = seed();
     join_all(DATABASES.map(async |role| {
         let (mut group, mut random) = (Members::opened(role, 3).await, StdRng::seed_from_u64(seed));
-        for (member, times) in (1..=3).flat_map(|times| (0..3).map(move |member| (member, times))) {
+        for member in 0..3 {
             group.mark(member);
-            while group.repairs(member).len() < times
-                || group.repairs(member).iter().any(Repair::has_old_data)
-            {
-                // Ever longer runs, so that the repair ends even on a slow machine.
-                let restarts = group.nodes.log(&group.names[member]).matches("bad sector").count() as u64;
-                tokio::time::sleep(Duration::from_millis(random.random_range(0..2000 + 20 * restarts))).await;
+            // Ever longer runs, so that the repair ends even on a slow machine.
+            let mut run = Duration::from_millis(40);
+            while !group.is_repaired(member, 1) {
+                tokio::time::sleep(run).await;
+                run = run.mul_f64(random.random_range(1.0..1.5));
                 group.kill(&[member]);
                 group.write(1).await;
                 group.start(&[member]);
             }
-            group.until_repaired(member, times).await;
+            group.until_ready(&[0, 1, 2]).await;
         }
     }))
     .await;
@@ -263,26 +311,40 @@ async fn whichever_file_is_flipped_cut_short_or_lost_the_node_ends_whole() {
         let file = group.nodes.file.to_toml().unwrap() + "[history]\nscrub_interval_s = 3\n";
         fs::write(group.nodes.config(), file).unwrap();
         group.open().await;
-        until("a scrub has written history", async || group.data(0).join("state-2").exists()).await;
-        for step in 0.. {
+        until("a scrub has replaced the state", async || !group.data(0).join("state-1").exists()).await;
+        let (mut tried, mut exits) = (BTreeSet::new(), Vec::new());
+        loop {
             group.write(5).await;
             group.kill(&[0]);
             // So that no limit on repairs applies.
             let _ = fs::remove_dir_all(group.data(0).join("repairs"));
-            let mut files = files(&group.data(0));
-            // Without its identity file, a directory may be anybody's.
-            files.retain(|path| !path.ends_with("identity") && path.metadata().unwrap().len() > 0);
-            files.sort();
-            let Some(path) = files.get(step / 3) else { break };
-            let length = path.metadata().unwrap().len();
-            println!("{role}: {} of {length} bytes, harm {}", path.display(), step % 3);
-            match step % 3 {
-                0 => flip_bit(path, length.min(64) as usize / 2),
-                1 => fs::File::options().write(true).open(path).unwrap().set_len(length.min(64) / 2).unwrap(),
-                _ => fs::remove_file(path).unwrap(),
+            let files = files(&group.data(0)).into_iter().filter(|path| path.metadata().unwrap().len() > 0);
+            let kind = |path: &Path| {
+                path.to_str()
+                    .unwrap()
+                    .replace("/0/", "/INDEX/")
+                    .replace(|it: char| it.is_ascii_hexdigit(), "")
+            };
+            let mut harms =
+                files.flat_map(|path| ["flipped", "cut", "lost"].map(|harm| (path.clone(), harm)));
+            let Some((path, harm)) = harms.find(|(path, harm)| tried.insert((kind(path), *harm))) else {
+                break;
+            };
+            let middle = path.metadata().unwrap().len().min(64) / 2;
+            println!("{harm}: {}", path.display());
+            match harm {
+                "flipped" => flip_bit(&path, middle as usize),
+                "cut" => fs::File::options().write(true).open(&path).unwrap().set_len(middle).unwrap(),
+                _ => fs::remove_file(&path).unwrap(),
             }
             group.start(&[0]);
             until("all have one checksum", async || {
+                if group.nodes.has_exited(&group.names[0]) {
+                    let log = group.nodes.log(&group.names[0]);
+                    exits.push(format!("{harm} {}: {}", path.display(), log.lines().last().unwrap()));
+                    group.nodes.delete_data(&group.names[0]);
+                    group.start(&[0]);
+                }
                 let all = join_all(group.names.iter().map(|name| group.nodes.status(name, true))).await;
                 let sums =
                     all.into_iter().flatten().filter(|it| it.ready).map(|it| (it.applied, it.checksum));
@@ -291,6 +353,7 @@ async fn whichever_file_is_flipped_cut_short_or_lost_the_node_ends_whole() {
             })
             .await;
         }
+        assert!(exits.is_empty() && tried.len() > 20, "{exits:#?} of {tried:?}");
     }))
     .await;
 }
@@ -300,10 +363,11 @@ async fn a_node_whose_checksum_differs_keeps_its_old_data() {
     if !agora_sabotage::ARMED {
         return crate::skip::skip("it needs the feature `sabotage`");
     }
-    let mut group = Members::opened(Role::Customer, 3).await;
+    let mut group = Members::opened(Role::Product, 3).await;
+    register_item(&group.nodes.product(), "name 0").await;
     group.kill(&[0]);
     flip_bit(&group.data(0).join("identity"), 60);
-    // It applies the log differently from its peers.
+    // Unlike its peers, it applies the repeated command twice.
     let mut command = group.nodes.command(group.role, &group.names[0]);
     command.env("AGORA_SABOTAGE", "no-dedup");
     group.nodes.start_by(command, &group.names[0]);

@@ -12,6 +12,7 @@ const NO_MEMBER: &str = "removed from its group, or never added, but listed in t
                          use the current file and stop it for good, or run `agora add-node` if it is new";
 
 const SLOW: &str = "running, but slow:";
+const IN_REPAIR: &str = "in repair:";
 
 /// The severity. Its value is the exit status of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -191,11 +192,12 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
         Condition::Dead => "restart",
         Condition::Paused => "resume",
         _ if process.is_slow() => SLOW,
+        _ if process.alarms.iter().any(|alarm| alarm.automatic) => IN_REPAIR,
         Condition::Up | Condition::Elsewhere | Condition::Silent => "check",
     };
     let mut problem =
         format!("{}: {} of {} ready", tier_name(role), healthy.len(), healthy.len() + unhealthy.len());
-    for verb in ["restart", "resume", "check", SLOW] {
+    for verb in ["restart", "resume", "check", SLOW, IN_REPAIR] {
         let concerned: Vec<_> = unhealthy.iter().copied().filter(|process| remedy(process) == verb).collect();
         if !concerned.is_empty() {
             problem += &format!("; {verb} {}", names(&concerned));
@@ -327,6 +329,17 @@ mod tests {
                 "{letters}"
             );
         }
+    }
+
+    #[test]
+    fn a_node_that_repairs_itself_asks_nothing_of_the_operator() {
+        let mut status = group_of("rro");
+        status.processes[2].alarms[0].automatic = true;
+        assert_eq!(
+            verdict(&status),
+            (Level::Degraded, "product database: 2 of 3 ready; in repair: c".into())
+        );
+        assert_eq!(status.processes[2].lasting_alarm(), None);
     }
 
     #[test]

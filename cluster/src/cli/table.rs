@@ -32,7 +32,7 @@ pub(super) fn reasons(status: &ClusterStatus, checkup: &Checkup) -> Vec<String> 
         let is_obvious =
             process.condition == Condition::Paused || waits_for_database(status, checkup, process);
         let is_alarm =
-            process.lasting_alarm().is_some() || process.alarms.iter().any(|alarm| alarm.detail == *why);
+            process.alarms.iter().any(|alarm| alarm.is_lasting() || alarm.automatic || alarm.detail == *why);
         (!is_obvious && !is_alarm).then(|| format!("{}, {why}", process.condition))
     })
 }

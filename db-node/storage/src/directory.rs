@@ -11,7 +11,7 @@ use crate::identity::{self, DiskId, Identity};
 use crate::identity_file::{self, IdentityFile, Phase};
 use crate::lock::DirectoryLock;
 use crate::log::{Log, Medium};
-use crate::names::{self, LOG, REPAIRS, SCRATCH};
+use crate::names::{self, IDENTITY, LOG, REPAIRS, SCRATCH, STATE_PREFIX};
 use crate::repairs::Repair;
 use crate::state::{FIRST_GENERATION, StateStore};
 use crate::sync::sync_directory;
@@ -150,6 +150,19 @@ impl Directory {
         let condition = Condition::temporary(path);
         condition.note_damage(error);
         condition.save_mark()
+    }
+
+    /// The corruption that has kept a directory from opening, if any. A node's stores without an identity file count,
+    /// although the error can't say whose they are. Blocks.
+    #[doc(hidden)]
+    pub fn damage_of_unopened(path: &Path, error: Option<&StorageError>) -> Option<String> {
+        let is_state = |entry: fs::DirEntry| entry.file_name().to_string_lossy().starts_with(STATE_PREFIX);
+        let has_stores =
+            path.join(LOG).is_dir() && fs::read_dir(path).is_ok_and(|it| it.flatten().any(is_state));
+        let is_nameless = has_stores && path.join(IDENTITY).try_exists().is_ok_and(|exists| !exists);
+        error
+            .and_then(StorageError::damage)
+            .or_else(|| is_nameless.then(|| "its identity file is missing".into()))
     }
 
     /// Makes the mark durable, if there is one. The stores set it only in memory.

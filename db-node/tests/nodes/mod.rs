@@ -193,6 +193,12 @@ impl Nodes {
         std::fs::write(directory.join(name), faults).unwrap();
     }
 
+    /// Forgets a node that has exited, so that it can be started again.
+    pub fn has_exited(&mut self, name: &str) -> bool {
+        self.running.get_mut(name).unwrap().try_wait().unwrap().is_some()
+            && self.running.remove(name).is_some()
+    }
+
     /// Waits for a node to exit.
     pub fn ended(&mut self, name: &str) -> ExitStatus {
         let mut child = self.running.remove(name).unwrap();

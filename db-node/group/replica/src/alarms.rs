@@ -73,7 +73,7 @@ impl Alarms {
         };
         match (before, detail) {
             (None, Some(detail)) => {
-                tracing::error!(alarm = label(kind), "{detail}");
+                tracing::error!(alarm = label(kind), "{}", self.describe(kind, detail).detail);
                 self.changed.notify_waiters();
             }
             (Some(_), None) => tracing::info!(alarm = label(kind), "the alarm has ended"),

@@ -53,7 +53,14 @@ impl Engine {
         path: PathBuf,
         cache_bytes: u64,
     ) -> Result<Engine, StorageError> {
-        let failed = StorageError::history(&condition.path, "open the history store");
+        let (directory, is_new) = (condition.path.clone(), !path.join("version").exists());
+        let failed = |error| match StorageError::history(&directory, "open the history store")(error) {
+            // fjall seeks back from the end of each table, which fails like this if the file is too short.
+            StorageError::Io { source, .. } if !is_new && source.kind() == io::ErrorKind::InvalidInput => {
+                StorageError::corrupt(&directory, "a file of its history store is cut short")
+            }
+            error => error,
+        };
         // With a second worker, fjall's first one spins while the other compacts.
         let builder = Database::builder(&path).cache_size(cache_bytes).worker_threads(1);
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(limit, _)| limit);
