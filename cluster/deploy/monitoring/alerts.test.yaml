@@ -216,6 +216,32 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, kind: damaged}
             exp_annotations: {summary: "The node's data is corrupt or an old copy. `agora health` names the remedy."}
+  # A node waits a minute for its grant, repairs itself in ten, and remembers that for a day. Nobody is paged.
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="damaged"}', values: '0x30 1 1 0x1500'}
+      - {series: 'agora_alarm{kind="repairing"}', values: '0x32 1x9 0x1500'}
+      - {series: 'agora_recent_repairs', values: '0x32 1x1439 0x60'}
+    alert_rule_test:
+      - {alertname: AgoraNodeDamaged, eval_time: 32m}
+      - {alertname: AgoraRepairSlow, eval_time: 42m}
+      - {alertname: AgoraNodeRepaired, eval_time: 30m}
+      - alertname: AgoraNodeRepaired
+        eval_time: 24h
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The node replaced its own data in the last day. Its log says why. Check its disk."}
+      - {alertname: AgoraNodeRepaired, eval_time: 25h}
+  - interval: 1m
+    input_series:
+      - {series: 'agora_alarm{kind="repairing"}', values: '0x30 1x40'}
+    alert_rule_test:
+      - {alertname: AgoraRepairSlow, eval_time: 60m}
+      - alertname: AgoraRepairSlow
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: warning, kind: repairing}
+            exp_annotations: {summary: "The node's repair has lasted 30 minutes. `agora status` shows its progress."}
   - interval: 1m
     input_series:
       - {series: 'agora_alarm{kind="deleted"}', values: '0x30 1x30'}

@@ -27,8 +27,19 @@ groups:
         annotations: {summary: "The node's group is not the shop's. `agora health` names the ways out."}
       - alert: AgoraNodeDamaged
         expr: agora_alarm{kind="damaged"} == 1
+        # A node that can repair itself ends this alarm within seconds, unless it waits for another's repair.
+        for: 2m
         labels: {severity: critical}
         annotations: {summary: "The node's data is corrupt or an old copy. `agora health` names the remedy."}
+      - alert: AgoraRepairSlow
+        expr: agora_alarm{kind="repairing"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "The node's repair has lasted 30 minutes. `agora status` shows its progress."}
+      - alert: AgoraNodeRepaired
+        expr: agora_recent_repairs > 0
+        labels: {severity: warning}
+        annotations: {summary: "The node replaced its own data in the last day. Its log says why. Check its disk."}
       - alert: AgoraDirectoryDeleted
         expr: agora_alarm{kind="deleted"} == 1
         labels: {severity: critical}
