@@ -25,6 +25,7 @@ pub enum Action {
     Isolate { process: String },
     Reconnect { process: String },
     Wipe { process: String },
+    Corrupt { process: String },
     Load { customers: u16 },
     Scenario { number: u8 },
     Audit,
@@ -65,6 +66,7 @@ impl Actions {
             Action::Isolate { process } => self.isolate(process),
             Action::Reconnect { process } => self.reconnect(&process),
             Action::Wipe { process } => self.wipe(&process).await,
+            Action::Corrupt { process } => self.corrupt(&process).await,
             Action::Load { customers } => self.set_load(customers),
             Action::Scenario { number } => self.scenario(number).await,
             Action::Audit => self.measure("Audit".into(), self.launcher.audit()).await,
@@ -99,10 +101,23 @@ impl Actions {
         Ok(())
     }
 
-    async fn wipe(&self, process: &str) -> Result<()> {
+    fn check_disk_fault(&self, process: &str) -> Result<()> {
         self.demo_with(process)?;
         // A node that was just cut off still claims to be ready, and would be counted for the majority.
         ensure!(self.board.read(|view| view.isolated.is_empty()), "reconnect the isolated processes first");
+        Ok(())
+    }
+
+    async fn corrupt(&self, process: &str) -> Result<()> {
+        self.check_disk_fault(process)?;
+        self.launcher.corrupt(process).await?;
+        self.board
+            .log(Tone::Fault, format!("{process} was killed, and restarts with a flipped bit on its disk."));
+        self.launcher.signal(process, Signal::Restart).await
+    }
+
+    async fn wipe(&self, process: &str) -> Result<()> {
+        self.check_disk_fault(process)?;
         self.launcher.wipe(process).await?;
         self.board.log(Tone::Good, format!("{process} lost its disk, and has rebuilt it from its peers."));
         Ok(())

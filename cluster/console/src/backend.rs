@@ -41,6 +41,10 @@ pub trait Observer: Send + Sync {
     async fn alarms(&self, _target: &Target) -> Option<Vec<Alarm>> {
         None
     }
+    /// How often a group member has begun to repair itself in the last day; `None` if it does not say.
+    async fn repairs(&self, _target: &Target) -> Option<u32> {
+        None
+    }
     /// A frontend's metrics, in Prometheus's text format.
     async fn metrics(&self, target: &Target) -> Option<String>;
 }
@@ -80,6 +84,13 @@ impl Observer for Probing {
         self.prober.alarms(target.role, &target.address).await.ok()
     }
 
+    async fn repairs(&self, target: &Target) -> Option<u32> {
+        let warning = self.prober.inspect(target.role, &target.address).await?.disk_warning;
+        // The warning says "once", or "2 times".
+        let times = warning.split_once("has repaired itself ").and_then(|(_, rest)| rest.split(' ').next());
+        Some(times.map_or(0, |times| times.parse().unwrap_or(1)))
+    }
+
     async fn metrics(&self, target: &Target) -> Option<String> {
         self.prober.frontend_metrics(self.config().metrics_url(&target.name, &target.address)).await
     }
@@ -94,6 +105,10 @@ pub trait Launcher: Send + Sync {
     async fn signal(&self, name: &str, signal: Signal) -> anyhow::Result<()>;
     /// Restarts a database node without its data, and waits until it has rejoined.
     async fn wipe(&self, name: &str) -> anyhow::Result<()>;
+    /// Kills a database node and flips a bit in its data. Refuses unless the rest of its group has a quorum.
+    async fn corrupt(&self, _name: &str) -> anyhow::Result<()> {
+        anyhow::bail!("this launcher can't corrupt a disk")
+    }
     /// Checks the books.
     async fn audit(&self) -> anyhow::Result<Finding>;
 }

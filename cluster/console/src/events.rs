@@ -25,6 +25,8 @@ pub struct Announcer {
     states: BTreeMap<String, State>,
     /// Processes whose state has been seen since polling began: their changes can be dated.
     observed: BTreeSet<String>,
+    /// The last announced step of each node's repair, and its count of repairs before that one.
+    repairs: BTreeMap<String, (State, u32)>,
     leader: Option<(String, u64)>,
     epoch: Option<u64>,
     outages: Vec<Role>,
@@ -39,7 +41,9 @@ impl Announcer {
     pub fn events(&mut self, now: &Topology, eras: &Eras) -> Vec<(Tone, String)> {
         self.states.retain(|name, _| now.processes.iter().any(|process| process.name == *name));
         self.observed.retain(|name| now.processes.iter().any(|process| process.name == *name));
-        let mut events: Vec<_> = now.processes.iter().filter_map(|process| self.process(process)).collect();
+        self.repairs.retain(|name, _| now.processes.iter().any(|process| process.name == *name));
+        let mut events: Vec<_> = now.processes.iter().filter_map(|it| self.repair(it)).flatten().collect();
+        events.extend(now.processes.iter().filter_map(|process| self.process(process)));
         let before = std::mem::replace(&mut self.outages, now.outages.iter().map(|it| it.role).collect());
         for outage in now.outages.iter().filter(|outage| !before.contains(&outage.role)) {
             events.push((Tone::Alarm, format!("{}.", outage.headline)));
@@ -81,6 +85,37 @@ impl Announcer {
         new.map(explain).chain(is_unexplained.then(|| size(&ring.roster, ring.epoch))).collect()
     }
 
+    /// A small repair fits between two probes. The node's count of repairs still shows it, and its steps have one order.
+    fn repair(&mut self, process: &Process) -> Option<Vec<(Tone, String)>> {
+        let (Process { name, state, reason, .. }, count) = (process, process.repairs?);
+        let (told, known) = self.repairs.entry(name.clone()).or_insert((State::Up, count));
+        let steps = match (*told, state) {
+            (_, State::Damaged | State::Queued) if told != state => 0..1,
+            (State::Up, State::Repairing) => 0..2,
+            (State::Damaged | State::Queued, State::Repairing) => 1..2,
+            (State::Repairing, State::Up) => 2..3,
+            (_, State::Up) if count <= *known => 0..0,
+            (State::Up, State::Up) => 0..3,
+            (_, State::Up) => 1..3,
+            _ => return None,
+        };
+        (*told, *known) = (*state, if *state == State::Up { count } else { *known });
+        let cause = reason
+            .as_deref()
+            .filter(|_| steps.end == 1)
+            .unwrap_or("it found corruption, which its log describes");
+        let story = [
+            (Tone::Alarm, format!("stopped serving: {cause}")),
+            (
+                Tone::Info,
+                "got its group's grant, set its data aside, and began to copy from its peers".into(),
+            ),
+            (Tone::Good, "repaired itself: it has caught up, and votes again".into()),
+        ];
+        let when = if self.observed.contains(name) { "" } else { " (at an unknown time)" };
+        Some(story.get(steps)?.iter().map(|(tone, text)| (*tone, format!("{name} {text}{when}."))).collect())
+    }
+
     fn process(&mut self, Process { name, state, .. }: &Process) -> Option<(Tone, String)> {
         let before = self.states.get(name).copied().unwrap_or(State::Up);
         let is_first_sight = *state != State::Slow && self.observed.insert(name.clone());
@@ -88,6 +123,7 @@ impl Announcer {
             _ if *state == before => return None,
             State::Starting if before == State::Up => (Tone::Fault, "is restarting"),
             State::Slow | State::Waiting | State::Starting => return None,
+            State::Damaged | State::Queued | State::Repairing => return None,
             State::Up => (Tone::Good, "is back"),
             State::Unreachable => (Tone::Fault, "does not respond"),
             State::Isolated => (Tone::Fault, "is cut off from all other processes"),

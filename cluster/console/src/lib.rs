@@ -46,7 +46,7 @@ pub enum Mode {
     ReadOnly,
     /// Signal processes and run the audit.
     Operate(Arc<dyn Launcher>),
-    /// On a disposable cluster: also isolate, wipe, generate load and play scenarios.
+    /// On a disposable cluster: also isolate, wipe, corrupt, generate load and play scenarios.
     Demo {
         /// The parent of the processes.
         launcher: Arc<dyn Launcher>,

@@ -27,6 +27,11 @@ pub enum State {
     Slow,
     /// A database node that responds, but can't serve.
     Waiting,
+    /// Its data is corrupt, and it needs an operator.
+    Damaged,
+    /// Its data is corrupt, and it waits for its group to grant a repair.
+    Queued,
+    Repairing,
     Starting,
     Unreachable,
     Isolated,
@@ -37,16 +42,18 @@ pub enum State {
 impl State {
     /// Whether it counts towards a quorum.
     pub fn is_live(self) -> bool {
-        matches!(self, State::Up | State::Slow | State::Waiting)
+        !matches!(self, State::Starting | State::Unreachable | State::Isolated | State::Frozen | State::Dead)
     }
 }
 
 type Response = Result<Option<StatusReply>, String>;
 /// A log position, and the members since then.
 type Members = (u64, Vec<RaftMember>);
-/// A probe in flight. It also fetches the eras if they have changed, and the alarms and a customer node's members
+/// A node's alarms, and the number of its recent repairs.
+type Condition = (Vec<Alarm>, Option<u32>);
+/// A probe in flight. It also fetches the eras if they have changed, and the condition and a customer node's members
 /// when they are due.
-type Probing = AbortOnDropHandle<(Response, Vec<Era>, Option<Members>, Option<Vec<Alarm>>)>;
+type Probing = AbortOnDropHandle<(Response, Vec<Era>, Option<Members>, Option<Condition>)>;
 
 /// The detector's state for one process.
 pub struct Probe {
@@ -58,6 +65,7 @@ pub struct Probe {
     pub unready_since: Option<Instant>,
     pub members: Option<Members>,
     pub alarms: Vec<Alarm>,
+    pub repairs: Option<u32>,
     details_due: Instant,
     is_starting: bool,
     failures: u32,
@@ -76,6 +84,7 @@ impl Probe {
             unready_since: None,
             members: None,
             alarms: Vec::new(),
+            repairs: None,
             details_due: Instant::now(),
             is_starting: false,
             failures: 0,
@@ -88,12 +97,14 @@ impl Probe {
         if self.in_flight.is_none() && matches!(self.life, None | Some(Life::Running(_))) {
             let (observer, target) = (Arc::clone(observer), self.target.clone());
             let known = self.eras.last().map(|era| (era.number, era.leader.clone()));
-            let is_due = self.status().is_some() && self.details_due <= Instant::now();
+            // The alarms of a node that does not serve can change several times a second.
+            let is_due = self.details_due <= Instant::now() || self.status().is_none_or(|it| !it.ready);
             if is_due {
                 self.details_due = Instant::now() + DETAILS_INTERVAL;
             }
             let task = tokio::spawn(async move {
                 let response = observer.probe(&target).await;
+                let is_due = is_due && matches!(response, Ok(Some(_)));
                 let is_new = current_era(&response).is_some_and(|era| Some(era) != known);
                 let members = match &response {
                     Ok(Some(StatusReply { group: Some(Group::Raft(raft)), .. })) => {
@@ -102,8 +113,11 @@ impl Probe {
                     Ok(_) if is_due => observer.members(&target).await,
                     _ => None,
                 };
-                let alarms = if is_due && response.is_ok() { observer.alarms(&target).await } else { None };
-                (response, if is_new { observer.eras(&target).await } else { Vec::new() }, members, alarms)
+                let condition = match if is_due { observer.alarms(&target).await } else { None } {
+                    Some(alarms) => Some((alarms, observer.repairs(&target).await)),
+                    None => None,
+                };
+                (response, if is_new { observer.eras(&target).await } else { Vec::new() }, members, condition)
             });
             self.in_flight = Some((Instant::now(), AbortOnDropHandle::new(task)));
         }
@@ -116,10 +130,10 @@ impl Probe {
         }
         let Some((sent, task)) = &mut self.in_flight else { return };
         let Some(done) = task.now_or_never() else { return };
-        let (response, eras, members, alarms) =
+        let (response, eras, members, condition) =
             done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new(), None, None));
-        if alarms.is_some() || response.is_err() {
-            self.alarms = alarms.unwrap_or_default();
+        if condition.is_some() || response.is_err() {
+            (self.alarms, self.repairs) = condition.unwrap_or_default();
         }
         if members.is_some() || response.is_err() {
             self.members = members;
@@ -139,6 +153,7 @@ impl Probe {
     pub fn state(&self) -> State {
         let is_slow =
             self.in_flight.as_ref().is_some_and(|(sent, _)| sent.elapsed() >= self.round_trip + SLOW_AFTER);
+        let alarm = |kind| self.alarms.iter().find(|alarm| alarm.is(kind));
         match (self.life, &self.response) {
             (Some(Life::Dead), _) => State::Dead,
             (Some(Life::Frozen), _) => State::Frozen,
@@ -148,6 +163,9 @@ impl Probe {
             (Some(_), _) if self.failures == 1 => State::Slow,
             (_, Some(Err(_))) => State::Unreachable,
             (_, None) => State::Slow,
+            _ if alarm(Kind::Damaged).is_some_and(|alarm| alarm.automatic) => State::Queued,
+            _ if alarm(Kind::Damaged).is_some() => State::Damaged,
+            _ if alarm(Kind::Repairing).is_some() => State::Repairing,
             _ if self.unready_since.is_some() => State::Waiting,
             (None, _) if is_slow => State::Slow,
             _ => State::Up,

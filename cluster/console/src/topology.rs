@@ -39,7 +39,9 @@ pub struct Process {
     /// Whether this console's launcher runs it.
     local: bool,
     isolated: bool,
-    reason: Option<String>,
+    pub reason: Option<String>,
+    /// How often it has begun to repair itself in the last day.
+    pub repairs: Option<u32>,
     raft_role: Option<String>,
     applied: Option<u64>,
     /// Committed entries that it has yet to apply.
@@ -131,6 +133,7 @@ fn process(probe: &Probe, all: &[Probe], config: &ClusterConfig) -> Process {
             Some(Ok(Some(status))) if !status.ready => Some(status.not_ready_because.clone()),
             _ => None,
         },
+        repairs: probe.repairs,
         raft_role: probe.raft().map(|raft| raft.role.clone()),
         applied,
         lag: committed.zip(applied).map(|(committed, applied)| committed.saturating_sub(applied)),
@@ -304,6 +307,39 @@ mod tests {
             announcer.events(&topology(&probes), &Eras::default()),
             [(Tone::Fault, "p5 is down.".into())]
         );
+    }
+
+    /// The events that follow each poll of p1, which finds these alarms and this count of repairs.
+    fn story(polls: &[(Option<(&str, bool)>, u32)]) -> Vec<String> {
+        let (mut probes, mut announcer) = (nodes(&[("follower", 1); 3]), Announcer::default());
+        let poll = |&(alarm, repairs): &(Option<(&str, bool)>, u32)| {
+            let alarm =
+                alarm.map(|(kind, automatic)| Alarm { kind: kind.into(), detail: "why".into(), automatic });
+            (probes[0].alarms, probes[0].repairs) = (Vec::from_iter(alarm), Some(repairs));
+            let events = announcer.events(&topology(&probes), &Eras::default());
+            let verbs = events.iter().filter_map(|(_, text)| text.split(' ').nth(1));
+            Vec::from_iter(verbs).join(" ")
+        };
+        polls.iter().map(poll).collect()
+    }
+
+    #[test]
+    fn each_step_of_a_repair_is_told_once_whichever_polls_saw_it() {
+        let (queued, repairing) = ((Some(("damaged", true)), 1), (Some(("repairing", true)), 2));
+        let (before, after) = ((None, 1), (None, 2));
+        assert_eq!(
+            story(&[before, queued, queued, repairing, repairing, after, after]),
+            ["", "stopped", "", "got", "", "repaired", ""]
+        );
+        assert_eq!(story(&[before, queued, after]), ["", "stopped", "got repaired"]);
+        assert_eq!(story(&[before, after, after]), ["", "stopped got repaired", ""]);
+        assert_eq!(story(&[repairing, after]), ["stopped got", "repaired"]);
+    }
+
+    #[test]
+    fn neither_a_replacement_nor_the_end_of_the_day_is_told_as_a_repair() {
+        assert_eq!(story(&[(None, 3), (Some(("damaged", false)), 3), (None, 0)]), ["", "stopped", ""]);
+        assert_eq!(story(&[(None, 2), (None, 1)]), ["", ""]);
     }
 
     #[test]

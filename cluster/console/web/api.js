@@ -1,9 +1,11 @@
 // The console's server: a stream of frames, and actions.
 
 /**
- * @typedef {"up" | "slow" | "waiting" | "starting" | "unreachable" | "isolated" | "frozen" | "dead"} State
+ * @typedef {"up" | "slow" | "waiting" | "damaged" | "queued" | "repairing" | "starting" | "unreachable"
+ *   | "isolated" | "frozen" | "dead"} State
  * @typedef {{name: string, role: string, state: State, address: string, pid: ?number, local: boolean,
- *   isolated: boolean, reason: ?string, raft_role: ?string, applied: ?number, lag: ?number}} Process
+ *   isolated: boolean, reason: ?string, repairs: ?number, raft_role: ?string, applied: ?number,
+ *   lag: ?number}} Process
  * @typedef {{processes: Process[], term: ?number, leader: ?string, ledger_leader: ?string,
  *   ring: ?{epoch: number, roster: string[], next_owner: string},
  *   alarms: string[], outages: {role: string, headline: string, remedy: string}[]}} Topology

@@ -5,6 +5,7 @@ import { send, token } from "./api.js";
 import { byId, fill, html } from "./dom.js";
 import { STATES } from "./processes.js";
 
+const STORES = ["product", "customer", "financial"];
 /** @type {{action: string, label: string, help: string, demo?: true, fits: (it: Process) => boolean}[]} */
 const ACTIONS = [
   { action: "kill", label: "Kill", help: "Crash it with SIGKILL", fits: (it) => it.state !== "dead" },
@@ -18,7 +19,14 @@ const ACTIONS = [
     label: "Wipe disk",
     help: "Make it rebuild from its peers",
     demo: true,
-    fits: (it) => ["product", "customer", "financial"].includes(it.role),
+    fits: (it) => STORES.includes(it.role),
+  },
+  {
+    action: "corrupt",
+    label: "Corrupt the disk",
+    help: "Flip a bit in its data",
+    demo: true,
+    fits: (it) => STORES.includes(it.role) && it.state === "up",
   },
 ];
 const CHECKS = [
@@ -123,6 +131,7 @@ function renderDialog(view) {
   const facts = Object.entries({
     State: STATES[process.state],
     Reason: process.reason,
+    Repairs: process.repairs ? `${process.repairs} in the last day` : null,
     Role: process.raft_role,
     Address: process.address,
     PID: process.pid,

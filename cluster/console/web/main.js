@@ -25,7 +25,7 @@ function render(frame) {
   byId("stale").hidden = true;
   renderCharts(frame);
   renderHeader(view, view.topology);
-  renderOutages(view.topology);
+  renderOutages(view, view.topology);
   renderProcesses(view.topology, (name) => select(name, view));
   renderRing(view.topology, view.slots);
   renderEras(view);
@@ -73,12 +73,17 @@ function renderHeader(view, { processes, outages, alarms }) {
   }
 }
 
-/** @param {Topology} topology */
-function renderOutages({ outages, alarms }) {
+/**
+ * @param {View} view
+ * @param {Topology} topology
+ */
+function renderOutages(view, { processes, outages, alarms }) {
+  const wipeable = processes.filter(({ state }) => state === "damaged" && view.mode === "demo");
   fill(
     byId("outages"),
     ...outages.map((it) => html("p", "banner", html("b", "", `✕ ${it.headline}`), it.remedy)),
     ...alarms.map((text) => html("p", "banner", `▲ ${text}`)),
+    ...wipeable.map(({ name }) => html("p", "banner", `In the demo, “Wipe disk” replaces ${name}.`)),
   );
   const roles = outages.map((outage) => outage.role);
   for (const role of ["product", "customer"])

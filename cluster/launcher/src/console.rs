@@ -3,9 +3,10 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use agora_admin::ClusterError;
 use agora_console::{Finding, Launcher, Life, Signal};
 use agora_process::LIFELINE_VARIABLE;
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use async_trait::async_trait;
 use serde::Deserialize;
 use tokio::process::Command;
@@ -65,6 +66,23 @@ impl Launcher for Cluster {
             }
         }
         Ok(())
+    }
+
+    async fn corrupt(&self, name: &str) -> anyhow::Result<()> {
+        // Two concurrent faults could each count the other's node towards a quorum.
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let (process, path) = (self.named(name)?, self.config().data_of(name).join("identity"));
+        ensure!(process.spec.role.is_group(), "{name} stores no data");
+        let checked = self.check_quorum_without(name, process.spec.role).await;
+        checked
+            .ok()
+            .with_context(|| format!("{name} could not repair itself: its group has no quorum without it"))?;
+        let _start_guard = self.inner.setting_aside.lock().await;
+        process.end(Duration::ZERO).await?;
+        // Every start verifies this file. The bit is clear in its leading `#`, and a second call must not clear it again.
+        let mut bytes = tokio::fs::read(&path).await.context("can't read its identity file")?;
+        *bytes.first_mut().context("its identity file is empty")? |= 0b100;
+        tokio::fs::write(&path, bytes).await.context("can't write its identity file")
     }
 
     async fn audit(&self) -> anyhow::Result<Finding> {

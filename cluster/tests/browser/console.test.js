@@ -65,6 +65,9 @@ test("actions need the token, the console's Host and its Origin, and valid input
     [409, { action: "scenario", number: 6 }],
     [409, { action: "isolate", process: "nobody" }],
     [409, { action: "wipe", process: "seller-1" }],
+    [409, { action: "corrupt", process: "seller-1" }],
+    [409, { action: "corrupt", process: "../product-1" }],
+    [401, { action: "corrupt", process: "product-1" }, { authorization: "" }],
     [422, { action: "dance" }],
     [413, { action: "kill", process: "x".repeat(2000) }],
   ]) {
@@ -209,6 +212,52 @@ test("the demo survives what its page does to it", async (t) => {
   });
 });
 
+test("a node whose disk is corrupted repairs itself, and the events tell how", async (t) => {
+  const page = await openPage(t, browser, demo.url);
+  const corrupt = async (name) => {
+    await healthy(page);
+    await act(page, name, "Corrupt the disk");
+  };
+  const repairs = (name) => page.locator("#events p", { hasText: `${name} repaired itself` });
+
+  for (const name of ["product-2", "customer-2", "financial-2"]) {
+    await t.test(name, async () => {
+      await corrupt(name);
+      await repairs(name).waitFor();
+      const events = await page.locator("#events p", { hasText: name }).allTextContents();
+      assert.match(
+        events.reverse().join(),
+        /flipped bit.*stopped serving: .*corrupt.*grant.*repaired itself/,
+      );
+      assert.equal(readdirSync(join(data, name, "repairs")).length, 1);
+    });
+  }
+
+  await t.test("the fourth time needs a wipe, and its group is spared meanwhile", async () => {
+    for (const earlier of [1, 2]) {
+      await corrupt("financial-2");
+      await repairs("financial-2").nth(earlier).waitFor();
+    }
+    await corrupt("financial-2");
+    await sees(page, tile("financial-2"), "corrupt");
+    await sees(page, "#outages", /identity file.*its disk is failing.*“Wipe disk” replaces financial-2/);
+    await act(page, "financial-3", "Corrupt the disk");
+    await sees(page, "#failure", "its group has no quorum without it");
+    await act(page, "financial-2", "Wipe");
+    await sees(page, "#events", "financial-2 lost its disk");
+    await healthy(page);
+    assert.equal(await repairs("financial-2").count(), 3);
+    // On a busy machine, an audit may get no snapshot while customers write.
+    await post(demo.url, { action: "load", customers: 0 });
+    t.after(() => post(demo.url, { action: "load", customers: 2 }));
+    const audits = page.locator("#events p", { hasText: "Audit: " });
+    const audit = audits.nth(await audits.count()).or(page.locator("#failure:visible"));
+    await page.getByRole("button", { name: "Run the audit" }).click();
+    await audit.waitFor();
+    assert.match(await audits.or(page.locator("#failure:visible")).first().innerText(), /the books balance/);
+  });
+});
+
 test("a read-only console shows faults and traffic, marks stale data and reconnects", async (t) => {
   const args = ["console", "--config", join(data, "cluster.toml"), "--port", `${await freePorts(1)}`];
   let watcher = await start(...args);
@@ -237,6 +286,7 @@ test("the console of `up` signals processes, but never wipes or adds data", asyn
   t.after(up.stop);
   const url = JSON.parse(up.line).console;
   assert.equal(await post(url, { action: "wipe", process: "product-1" }), 409);
+  assert.equal(await post(url, { action: "corrupt", process: "product-1" }), 409);
   assert.equal(await post(url, { action: "load", customers: 1 }), 409);
   const page = await openPage(t, browser, url);
   await sees(page, 'h2 a[href="manual/console#audit"]');
