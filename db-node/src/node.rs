@@ -161,10 +161,11 @@ impl Node {
         spawn(stop.clone().run_until_cancelled_owned(keeper.run().boxed()).map(drop));
         let repairer = Repairer::start(kind, name, run, dialer, group.clone(), service.clone()).await?;
         routes.add_service(repairer.backer(guard.clone()));
+        let counted = Arc::clone(&repairer);
+        routes.add_service(service.alarms(Box::new(move || counted.recent_repairs())));
         let upkeep = member.as_ref().map(|(_, upkeep)| upkeep.clone());
         let warnings = move || upkeep.iter().flat_map(Upkeep::warnings).chain(repairer.warnings()).collect();
         routes.add_service(service.server());
-        routes.add_service(service.alarms());
         routes.add_service(service.news());
         routes.add_service(service.diagnostics(Arc::new(warnings)));
         routes.add_service(service.admin(config.cluster.clone(), kind.barrier_query().into()));

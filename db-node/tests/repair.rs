@@ -14,6 +14,7 @@ use agora_storage::internal::Repair;
 use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tonic::transport::Endpoint;
 
 use crate::nodes::items::register_item;
 use crate::nodes::members::{Members, until};
@@ -214,7 +215,7 @@ async fn a_group_that_is_not_the_shops_repairs_nobody() {
     group.nodes.start_all();
     let shop = async || {
         let address = format!("http://{}", group.nodes.file.customer[0].address);
-        let mut client = ShopClient::connect(address).await.ok()?;
+        let mut client = ShopClient::new(Endpoint::from_shared(address).unwrap().connect_lazy());
         client.describe(DescribeRequest::default()).await.ok()?.into_inner().record?.product
     };
     until("the shop has a record", async || shop().await.is_some()).await;

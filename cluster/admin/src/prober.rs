@@ -15,8 +15,8 @@ use agora_process::internal::ClusterConfig;
 use agora_process::{ClusterFileError, Role, Tls};
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
-use agora_proto::alarm::ListRequest;
 use agora_proto::alarm::alarms_client::AlarmsClient;
+use agora_proto::alarm::{ListReply, ListRequest};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
@@ -212,11 +212,11 @@ impl Prober {
         }
     }
 
-    /// A count that grows while a node receives or installs a snapshot.
+    /// A node's alarms as it sends them, with the progress of a snapshot and its recent repairs.
     #[doc(hidden)]
-    pub async fn snapshot_progress(&self, role: Role, address: &HostPort) -> Option<u64> {
+    pub async fn condition(&self, role: Role, address: &HostPort) -> Option<ListReply> {
         let mut client = AlarmsClient::new(self.channel(role, address).ok()?);
-        call(PROBE_TIMEOUT, client.list(ListRequest::default())).await.ok()?.ok()?.snapshot_progress
+        call(PROBE_TIMEOUT, client.list(ListRequest::default())).await.ok()?.ok()
     }
 
     /// A group member's status, `None` from any other process that is ready, or why there is neither.

@@ -85,10 +85,7 @@ impl Observer for Probing {
     }
 
     async fn repairs(&self, target: &Target) -> Option<u32> {
-        let warning = self.prober.inspect(target.role, &target.address).await?.disk_warning;
-        // The warning says "once", or "2 times".
-        let times = warning.split_once("has repaired itself ").and_then(|(_, rest)| rest.split(' ').next());
-        Some(times.map_or(0, |times| times.parse().unwrap_or(1)))
+        Some(self.prober.condition(target.role, &target.address).await?.recent_repairs)
     }
 
     async fn metrics(&self, target: &Target) -> Option<String> {

@@ -206,9 +206,8 @@ impl Cluster {
         loop {
             let poll_until = timer.deadline.min(Instant::now() + POLL_INTERVAL_MAX);
             let Some(why) = self.wait_for_one(process, poll_until).await? else { return Ok(()) };
-            let progress =
-                self.inner.prober.snapshot_progress(process.spec.role, &process.spec.address).await;
-            if timer.has_expired(progress, Instant::now()) {
+            let condition = self.inner.prober.condition(process.spec.role, &process.spec.address).await;
+            if timer.has_expired(condition.and_then(|it| it.snapshot_progress), Instant::now()) {
                 return Err(ClusterError::NotReady { waited: within, missing: vec![why] });
             }
         }

@@ -1,7 +1,8 @@
 //! After its data was set aside, a node keeps its grant while it catches up, and then checks the result.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use agora_group::internal::GroupStatus;
 use agora_machine::internal::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::database::StatusRequest;
@@ -51,7 +52,12 @@ impl Repairer {
     }
 
     async fn until_voter(&self) {
-        while let Some(why) = self.group.protocol_status().not_ready_because {
+        let began = Instant::now();
+        while let GroupStatus { not_ready_because: Some(why), applied, .. } = self.group.protocol_status() {
+            // The protocol's words for an empty node would suggest that the group is gone.
+            let is_joining =
+                applied == 0 && self.group.snapshot_progress().is_none() && began.elapsed() < TIMEOUT;
+            let why = if is_joining { "it waits for its group to add its new disk" } else { &why };
             self.group.alarms().set(AlarmKind::Repairing, Some(format!("it is repairing itself: {why}")));
             sleep(POLL).await;
         }

@@ -99,7 +99,7 @@ impl Repairer {
         }
     }
 
-    fn recent_repairs(&self) -> usize {
+    pub(crate) fn recent_repairs(&self) -> usize {
         self.repairs.iter().filter(|repair| is_recent(repair)).count()
     }
 

@@ -9,12 +9,14 @@ use super::Service;
 
 const REQUEST_BYTES_MAX: usize = 1024;
 
-pub(crate) struct AlarmService(agora_group::GroupHandle);
+type RecentRepairs = Box<dyn Fn() -> usize + Send + Sync>;
+
+pub(crate) struct AlarmService(agora_group::GroupHandle, RecentRepairs);
 
 impl Service {
     /// The `Alarms` service of the same node.
-    pub(crate) fn alarms(&self) -> AlarmsServer<AlarmService> {
-        AlarmsServer::new(AlarmService(self.shared.group.clone()))
+    pub(crate) fn alarms(&self, repairs: RecentRepairs) -> AlarmsServer<AlarmService> {
+        AlarmsServer::new(AlarmService(self.shared.group.clone(), repairs))
             .max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 }
@@ -24,7 +26,8 @@ impl Alarms for AlarmService {
     async fn list(&self, _: Request<ListRequest>) -> Result<Response<ListReply>, Status> {
         Ok(Response::new(message!(ListReply {
             alarms: self.0.alarms().list(),
-            snapshot_progress: self.0.snapshot_progress()
+            snapshot_progress: self.0.snapshot_progress(),
+            recent_repairs: (self.1)() as u32,
         })))
     }
 }
