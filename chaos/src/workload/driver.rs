@@ -93,7 +93,8 @@ impl Driver {
         call: impl Attempt,
     ) -> Done {
         let start_ns = self.recorder.now_ns();
-        let result = stop.run_until_cancelled(call).await.inspect(|result| self.count_error(result));
+        let result =
+            stop.run_until_cancelled(call).await.inspect(|result| self.count_error(start_ns, result));
         let result = result.unwrap_or_else(|| Err(abandoned(1, None)));
         self.record(action, key, Retried { result, unknown: false }, start_ns)
     }
@@ -120,7 +121,7 @@ impl Driver {
     }
 
     async fn retry<F: Attempt>(&self, action: &Action, call: impl Fn(String) -> F) -> Retried {
-        let give_up = Instant::now() + RETRY_FOR;
+        let (give_up, start_ns) = (Instant::now() + RETRY_FOR, self.recorder.now_ns());
         // Half of the calls run in client sessions, so that both kinds of deduplication meet the faults.
         let numbered = rand::random_bool(0.5).then(|| self.client_sessions.begin());
         let idempotency_key = fresh_key(action, numbered.as_ref());
@@ -133,7 +134,7 @@ impl Driver {
                 unknown = true;
                 break Err(abandoned(attempts, Some(idempotency_key)));
             };
-            self.count_error(&result);
+            self.count_error(start_ns, &result);
             unknown = match &result {
                 Err(error) if error.is_the_one_answer() => false,
                 Err(error) => unknown || error.may_have_happened(),
@@ -152,13 +153,13 @@ impl Driver {
 
     /// Counts unanswered calls, including refusals that leave the outcome unknown and `purchase_failed`,
     /// which no business rule causes.
-    fn count_error(&self, result: &Result<Answer, Error>) {
+    fn count_error(&self, start_ns: u64, result: &Result<Answer, Error>) {
         // An abandoned call might still have been answered.
         if let Err(error) = result
             && !self.give_up.is_cancelled()
             && (error.code().is_none_or(|code| code == "purchase_failed") || error.may_have_happened())
         {
-            self.recorder.add_error(error);
+            self.recorder.add_error_at(start_ns, error);
         }
     }
 

@@ -34,6 +34,8 @@ struct State {
     events: Vec<Event>,
     counts: Counts,
     errors: BTreeMap<String, u64>,
+    /// Of the calls that got no response, the start and the error of the one that began last.
+    last_error: Option<(u64, String)>,
     file: Option<BufWriter<File>>,
     error: Option<io::Error>,
 }
@@ -102,6 +104,25 @@ impl Recorder {
         if state.errors.len() < ERRORS_MAX || state.errors.contains_key(&kind) {
             *state.errors.entry(kind).or_default() += 1;
         }
+    }
+
+    /// Like [`Self::add_error`], and remembers when the call began.
+    #[doc(hidden)]
+    pub fn add_error_at(&self, start_ns: u64, error: &Error) {
+        self.add_error(error);
+        let last = &mut self.state.lock().last_error;
+        *last = last.take().max(Some((start_ns, error.to_string())));
+    }
+
+    /// The error of a call that began at `from_ns` or later, and got no response.
+    #[doc(hidden)]
+    pub fn error_since(&self, from_ns: u64) -> Option<String> {
+        self.state
+            .lock()
+            .last_error
+            .clone()
+            .filter(|(start_ns, _)| *start_ns >= from_ns)
+            .map(|(_, error)| error)
     }
 
     /// Counts of calls without a response, by error kind.
