@@ -89,6 +89,8 @@ impl Testbed {
         options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
         options.config.links = plan.links.clone();
+        // No other plan corrupts data, so a repair would only hide the bug that did.
+        options.config.repair.automatic = arguments.plan == PlanName::Mishaps;
         if arguments.plan == PlanName::Mishaps {
             mishaps::configure(&mut options.config);
         }
