@@ -139,7 +139,12 @@ impl RunArguments {
             shoppers,
             savers,
             rivals: self.rivals,
-            idlers: if self.length() < IDLERS_FROM { Idlers::None } else { Idlers::Some },
+            // Mishaps take many times as long as their plan.
+            idlers: if self.length() < IDLERS_FROM && self.plan != PlanName::Mishaps {
+                Idlers::None
+            } else {
+                Idlers::Some
+            },
             pause_max: self.pause_ms.unwrap_or(PAUSE_DEFAULT),
         }
     }

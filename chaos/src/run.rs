@@ -432,7 +432,7 @@ async fn run_fault_phase(
         let time_limit = tokio::time::sleep(arguments.length());
         let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
         let outcome = match schedule.name {
-            PlanName::Mishaps => injector.carry_out_mishaps(schedule, recorder.full(), interrupt).await,
+            PlanName::Mishaps => injector.carry_out_mishaps(schedule, recorder, interrupt).await,
             PlanName::Membership => {
                 tokio::join!(
                     faults,

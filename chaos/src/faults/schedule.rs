@@ -61,7 +61,7 @@ impl ValueEnum for PlanName {
             )),
             PlanName::Mishaps => Some(PossibleValue::new("mishaps").help(
                 "Empty a whole store, start a node with a stale file, put back old directories, flip bits and \
-                 delete directories; `health` must notice each",
+                 delete directories; nodes must repair themselves, or `health` must notice",
             )),
         }
     }

@@ -136,6 +136,17 @@ fn an_ignored_shop_identity_is_found_by_health_and_by_wrong_answers() {
     assert!(has("sessions: ") || has("prices: "), "{found:#?}");
 }
 
+/// The third mishap corrupts two members of three, which no majority can grant a repair.
+#[test]
+#[ignore = "slow"]
+fn a_repair_without_the_grant_is_found() {
+    let mut run = Run::start("--plan mishaps --seconds 5 --no-power-cut", seed(), Some("skip-repair-grant"));
+    let found = violations(&run.ends_with(1));
+    let is_cause =
+        |it: &String| it.contains("two-of-three: ") && it.ends_with("although no majority is sound");
+    assert!(found.iter().any(is_cause), "{found:#?}");
+}
+
 fn is_power_cut(fault: Fault) -> bool {
     matches!(fault, Fault::KillAll | Fault::KillEverything)
 }

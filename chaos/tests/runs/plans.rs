@@ -205,7 +205,7 @@ fn mishaps_are_noticed_and_give_no_wrong_answer() {
     let wiped = timeline_entries(&report, "began").filter(|entry| entry["fault"] == "wipe");
     let (groups, mishaps): (BTreeSet<_>, BTreeSet<_>) =
         wiped.map(|entry| text(&entry["part"]).split_once(", ").unwrap()).unzip();
-    assert_eq!((groups.len(), mishaps.len()), (3, 10), "{groups:?}, {mishaps:?}");
+    assert_eq!((groups.len(), mishaps.len()), (3, 14), "{groups:?}, {mishaps:?}");
 }
 
 #[test]

@@ -14,6 +14,10 @@ pub(super) fn set_aside(directory: &Path) -> io::Result<()> {
     fs::rename(directory, directory.with_extension(OWN))
 }
 
+pub(super) fn keep_own(directory: &Path) -> io::Result<()> {
+    copy(directory, &directory.with_extension(OWN))
+}
+
 pub(super) fn put_back_own(directory: &Path) -> io::Result<()> {
     delete(directory)?;
     fs::rename(directory.with_extension(OWN), directory)
@@ -33,10 +37,18 @@ pub(super) fn delete(directory: &Path) -> io::Result<()> {
         .fold(fs::remove_dir_all(directory), |done, _| done.or_else(|_| fs::remove_dir_all(directory)))
 }
 
-/// Deletes what `replace-node` has set aside, which would fill the disk in a long run.
+/// Deletes what `replace-node` or `remove-node` has set aside, which would fill the disk in a long run.
 pub(super) fn delete_replaced(directory: &Path) -> io::Result<()> {
-    let replaced = directory.with_extension("replaced-1");
-    if replaced.exists() { delete(&replaced) } else { Ok(()) }
+    ["replaced-1", "removed-1"].iter().try_for_each(|it| delete_if_present(&directory.with_extension(it)))
+}
+
+/// Deletes the records of earlier repairs, since a node gives up after three in a day.
+pub(super) fn forget_repairs(directory: &Path) -> io::Result<()> {
+    delete_if_present(&directory.join("repairs"))
+}
+
+fn delete_if_present(directory: &Path) -> io::Result<()> {
+    if directory.exists() { delete(directory) } else { Ok(()) }
 }
 
 /// The files that hold rows of history. Keyspace 0 is the store's own catalog.
@@ -50,6 +62,11 @@ pub(super) fn history_tables(directory: &Path) -> Vec<PathBuf> {
 pub(super) fn flip_bits(directory: &Path, pick: u32) -> io::Result<()> {
     let flipped = history_tables(directory).iter().filter(|table| flip_bit(table, pick).is_ok()).count();
     if flipped > 0 { Ok(()) } else { Err(io::Error::other("it has no history table to corrupt")) }
+}
+
+/// Keeps a node from loading its data. The first 128 bytes of the identity file are all under its checksum.
+pub(super) fn flip_identity(directory: &Path, pick: u32) -> io::Result<()> {
+    flip_bit(&directory.join("identity"), pick % (128 * 8))
 }
 
 fn flip_bit(path: &Path, pick: u32) -> io::Result<()> {

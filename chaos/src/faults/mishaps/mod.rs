@@ -7,6 +7,7 @@
 mod files;
 mod leftovers;
 mod operator;
+mod repairs;
 mod run;
 mod verdict;
 
@@ -31,7 +32,7 @@ const HARMLESS: [(Mishap, Role); 4] = [
     (RecoveredAlone, Role::Customer),
 ];
 /// The first round fits into the default length of a plan, although carrying it out takes longer.
-const FIRST_ROUND_EVERY: Duration = Duration::from_millis(1_800);
+const FIRST_ROUND_EVERY: Duration = Duration::from_millis(1_200);
 const FIRST_ROUND_LASTS_MS: Range<u64> = 1_000..2_000;
 /// Some later mishaps last longer than the progress check allows writes to stall.
 const LASTS_MS: Range<u64> = 1_000..15_000;
@@ -50,6 +51,14 @@ pub(crate) enum Mishap {
     OldDirectory,
     /// Bits flip in the history of a running node.
     FlippedBits,
+    /// A bit flips in a stopped node, which then can't load its data.
+    CorruptStart,
+    /// A node on an old copy or on corrupt data is killed several times during its repair.
+    KilledRepair,
+    /// Two members of three start on corrupt data.
+    TwoOfThree,
+    /// The group grows to five, and then one member starts on an old copy and another on corrupt data.
+    TwoOfFive,
     /// A directory is deleted under its running node.
     DeletedDirectory,
     /// A member of another shop's ledger of three calls this shop's ledger of one.
@@ -65,8 +74,18 @@ pub(crate) enum Mishap {
 use Mishap::*;
 
 impl Mishap {
-    const ALARMING: [Mishap; 6] =
-        [EmptyStore, OldStore, StaleFile, OldDirectory, FlippedBits, DeletedDirectory];
+    const ALARMING: [Mishap; 10] = [
+        EmptyStore,
+        TwoOfThree,
+        OldStore,
+        StaleFile,
+        OldDirectory,
+        FlippedBits,
+        CorruptStart,
+        KilledRepair,
+        TwoOfFive,
+        DeletedDirectory,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -75,6 +94,10 @@ impl Mishap {
             StaleFile => "stale-file",
             OldDirectory => "old-directory",
             FlippedBits => "flipped-bits",
+            CorruptStart => "corrupt-start",
+            KilledRepair => "killed-repair",
+            TwoOfThree => "two-of-three",
+            TwoOfFive => "two-of-five",
             DeletedDirectory => "deleted-directory",
             LeftoverCaller => "leftover-caller",
             RecoveredAlone => "recovered-alone",
@@ -87,16 +110,18 @@ impl Mishap {
         matches!(self, EmptyStore | OldStore)
     }
 
-    /// Whether it hits running nodes, which need some time to notice it.
-    fn is_latent(self) -> bool {
-        matches!(self, FlippedBits | DeletedDirectory)
+    /// Whether its first victim starts on an old copy, beside peers that do not.
+    fn has_old_copy(self, pick: u32) -> bool {
+        matches!(self, OldDirectory | TwoOfFive) || self == KilledRepair && pick.is_multiple_of(2)
     }
 
     /// The alarm that each victim must raise. `None` if the victims have no quorum, and so can't know.
     fn alarm(self) -> Option<alarm::Kind> {
         match self {
             EmptyStore | OldStore | StaleFile => Some(alarm::Kind::Foreign),
-            OldDirectory | FlippedBits => Some(alarm::Kind::Damaged),
+            OldDirectory | FlippedBits | CorruptStart | KilledRepair | TwoOfThree | TwoOfFive => {
+                Some(alarm::Kind::Damaged)
+            }
             DeletedDirectory => Some(alarm::Kind::Deleted),
             LeftoverCaller | RecoveredAlone | MissedRestore | MissedRestoreAlone => None,
         }
@@ -117,6 +142,9 @@ impl Mishap {
             EmptyStore | OldStore => group,
             // A group grows from its first member, so that is the one that an old file lists alone.
             StaleFile => &group[..1],
+            TwoOfThree => &group[pick as usize % 2..][..2],
+            // One is a new member. The progress check knows only the three that stay, and would excuse two of those.
+            TwoOfFive => &group[2..4],
             _ => std::slice::from_ref(&group[pick as usize % group.len()]),
         }
     }
@@ -135,11 +163,11 @@ pub(crate) fn configure(config: &mut ClusterConfig) {
     config.history.scrub_interval_s = 5;
 }
 
-/// A round has each alarming mishap in each group. It begins with an emptied store, and its first nine steps have all
-/// kinds and all groups.
+/// A round has each alarming mishap in each group. It begins with the two that show injected bugs, and its first 14 steps
+/// have all kinds and all groups.
 fn round(rng: &mut StdRng) -> Vec<(Mishap, Role)> {
     let (mut mishaps, mut roles) = (Mishap::ALARMING, Role::GROUPS);
-    mishaps[1..].shuffle(rng);
+    mishaps[2..].shuffle(rng);
     roles.shuffle(rng);
     let step =
         |index: usize| (mishaps[index % mishaps.len()], roles[(index + index / mishaps.len()) % roles.len()]);
@@ -183,9 +211,9 @@ mod tests {
                 let patient = steps.into_iter().filter(|(step, _)| step.patient);
                 patient.map(|(step, mishap)| (mishap, step.target.role()))
             };
-            assert_eq!(certain(60).collect::<HashSet<_>>().len(), 6 * 3 + HARMLESS.len() + 1);
+            assert_eq!(certain(60).collect::<HashSet<_>>().len(), 10 * 3 + HARMLESS.len() + 1);
             let (mishaps, roles): (HashSet<_>, HashSet<_>) = certain(20).unzip();
-            assert_eq!((mishaps.len(), roles.len()), (10, 3));
+            assert_eq!((mishaps.len(), roles.len()), (14, 3));
         }
     }
 }

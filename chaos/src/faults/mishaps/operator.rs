@@ -1,4 +1,4 @@
-//! Causes the mishaps that raise an alarm, and repairs them as the runbooks say.
+//! Causes the mishaps that need an operator, and repairs them as the runbooks say.
 
 use std::io;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agora_admin::Access;
 use agora_admin::internal::write_file;
+use agora_checker::history::Recorder;
 use agora_cluster::Cluster;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
@@ -28,6 +29,7 @@ pub(super) const WORK_FOR: Duration = Duration::from_secs(1);
 pub(super) struct Operator<'a> {
     pub injector: &'a Injector,
     pub cluster: &'a Cluster,
+    pub recorder: &'a Recorder,
     pub step: &'a Step,
     pub mishap: Mishap,
     pub role: Role,
@@ -72,28 +74,18 @@ impl Operator<'_> {
     }
 
     async fn cause(&self, victims: &[String]) -> Result<(), InjectError> {
-        let (mishap, pick) = (self.mishap, self.step.pick);
-        if matches!(mishap, Mishap::OldStore | Mishap::OldDirectory) {
+        let mishap = self.mishap;
+        if mishap == Mishap::OldStore {
             self.take_old_copies(victims).await?;
         }
         self.begin(self.step.fault, victims);
         match mishap {
-            Mishap::FlippedBits => {
-                let directory = self.cluster.config().data_of(&victims[0]);
-                let has_history = async || files::history_tables(&directory).pop();
-                self.wait_for("its history is in no file", has_history).await?;
-                self.change(victims, move |directory| files::flip_bits(directory, pick)).await
-            }
             Mishap::DeletedDirectory => self.change(victims, files::delete).await,
             Mishap::StaleFile => self.start_stray().await,
             _ => {
                 self.kill(victims).await?;
-                self.change(
-                    victims,
-                    if mishap.hits_whole_store() { files::set_aside } else { files::delete },
-                )
-                .await?;
-                if mishap != Mishap::EmptyStore {
+                self.change(victims, files::set_aside).await?;
+                if mishap == Mishap::OldStore {
                     self.change(victims, files::put_back_copy).await?;
                 }
                 self.start(victims).await
@@ -103,7 +95,7 @@ impl Operator<'_> {
 
     /// Copies the directories, and waits until another store knows of later writes. Nothing can tell a younger copy of
     /// a whole store from the original.
-    async fn take_old_copies(&self, victims: &[String]) -> Result<(), InjectError> {
+    pub async fn take_old_copies(&self, victims: &[String]) -> Result<(), InjectError> {
         self.begin(Fault::Kill, victims);
         self.kill(victims).await?;
         self.change(victims, files::keep_copy).await?;

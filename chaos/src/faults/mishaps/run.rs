@@ -1,6 +1,8 @@
 //! Carries out the plan, one mishap after another.
 
 use agora_checker::check::Check;
+use agora_checker::history::Recorder;
+use agora_proto::alarm::Kind;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -14,32 +16,34 @@ impl Injector {
     pub(crate) async fn carry_out_mishaps(
         &self,
         schedule: &Schedule,
-        enough: &CancellationToken,
+        recorder: &Recorder,
         stop: &CancellationToken,
     ) -> (Result<(), InjectError>, Option<Check>) {
         let Subject::Own(cluster) = &self.cluster else { return (Ok(()), None) };
         let (began, mut done, mut wrong, mut undecided) = (Instant::now(), 0, Vec::new(), Vec::new());
         let all = async {
-            let verdict = expect_healthy(cluster, self.ready_within).await;
+            let verdict = expect_healthy(cluster, &[], self.ready_within).await;
             wrong.extend(verdict.err().map(|what| format!("before any mishap, {what}")));
             for (step, &mishap) in schedule.plan.steps.iter().zip(&schedule.mishaps) {
                 let is_over = !step.patient && began.elapsed() > schedule.plan.length;
                 let Some(role) = step.target.role().filter(|_| wrong.is_empty() && !is_over) else { break };
                 sleep_until(began + step.at).await;
-                if enough.is_cancelled() {
+                if recorder.full().is_cancelled() {
                     undecided
                         .extend(step.patient.then(|| "the mishaps after the operation limit".to_owned()));
                     break;
                 }
                 let label = format!("the {role} group, {}", mishap.name());
-                Operator { injector: self, cluster, step, mishap, role, label }.run(&mut wrong).await?;
+                Operator { injector: self, cluster, recorder, step, mishap, role, label }
+                    .run(&mut wrong)
+                    .await?;
                 done += 1;
                 sleep(WORK_FOR).await;
             }
             Ok(())
         };
         let outcome = stop.run_until_cancelled(Box::pin(all)).await.unwrap_or(Ok(()));
-        let guarantee = "each mishap raises its alarm or stops nobody, and `health` says so until its repair";
+        let guarantee = "each mishap repairs itself, raises its alarm or stops nobody, and `health` says so";
         (outcome, Some(Check { undecided, ..Check::told("mishaps", guarantee, done, &wrong) }))
     }
 }
@@ -50,13 +54,14 @@ impl Operator<'_> {
         let Operator { cluster, label, .. } = self;
         let within = self.injector.ready_within;
         match self.mishap.alarm() {
+            Some(Kind::Damaged) => Box::pin(self.run_with_repairs(wrong)).await?,
             Some(alarm) => self.run_with_alarm(alarm, wrong).await?,
             None => {
                 let verdict = Box::pin(self.run_with_leftovers()).await?;
                 wrong.extend(verdict.err().map(|what| format!("{label}: while it lasts, {what}")));
             }
         }
-        let verdict = expect_healthy(cluster, within).await;
+        let verdict = expect_healthy(cluster, &[], within).await;
         wrong.extend(verdict.err().map(|what| format!("{label}: after its repair, {what}")));
         Ok(())
     }

@@ -25,11 +25,21 @@ fn describe(health: &Health) -> String {
     format!("`health` exits {} ({})", health.level as u8, health.lines().collect::<Vec<_>>().join("; "))
 }
 
-pub(super) async fn expect_healthy(cluster: &Cluster, within: Duration) -> Result<(), String> {
+/// Waits for `health` to exit 0, and to warn of each node in `repaired`.
+pub(super) async fn expect_healthy(
+    cluster: &Cluster,
+    repaired: &[String],
+    within: Duration,
+) -> Result<(), String> {
+    let warns = |health: &Health, name: &String| {
+        health.warnings.iter().any(|it| it.contains(name) && it.contains("repaired itself"))
+    };
     let began = Instant::now();
     loop {
         match health(cluster).await {
-            health if health.level == Level::Healthy => return Ok(()),
+            health if health.level == Level::Healthy && repaired.iter().all(|it| warns(&health, it)) => {
+                return Ok(());
+            }
             health if began.elapsed() >= within => return Err(describe(&health)),
             _ => sleep(POLL_INTERVAL).await,
         }
@@ -128,7 +138,7 @@ pub(super) async fn expect_status(config: &ClusterConfig, name: &str) -> Option<
 
 /// The mildest verdict that is right while `unaware` of the victims have not raised their alarm. `None` allows any.
 fn least_level(mishap: Mishap, unaware: usize) -> Option<Level> {
-    if mishap.is_latent() && unaware > 0 {
+    if mishap == Mishap::DeletedDirectory && unaware > 0 {
         None
     } else if mishap.hits_whole_store() && unaware == 0 {
         Some(Level::Unavailable)
@@ -144,6 +154,13 @@ mod tests {
     #[test]
     fn health_may_be_good_only_until_a_running_node_has_noticed() {
         let levels = |mishap| [1, 0].map(|unaware| least_level(mishap, unaware).map_or(0, |it| it as u8));
-        assert_eq!(Mishap::ALARMING.map(levels), [[1, 2], [1, 2], [1, 1], [1, 1], [0, 1], [0, 1]]);
+        let mishaps = [
+            Mishap::EmptyStore,
+            Mishap::OldStore,
+            Mishap::StaleFile,
+            Mishap::TwoOfThree,
+            Mishap::DeletedDirectory,
+        ];
+        assert_eq!(mishaps.map(levels), [[1, 2], [1, 2], [1, 1], [1, 1], [0, 1]]);
     }
 }
