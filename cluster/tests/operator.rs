@@ -150,6 +150,7 @@ fn verify_fails_if_one_of_three_nodes_has_corrupt_history() {
     let home = tempfile::tempdir().unwrap();
     let (home, file) = (home.path(), small_cluster_of(1, 3, &home.path().join("data")));
     let config = write(&file, home);
+    std::fs::write(&config, file.to_toml().unwrap() + "[repair]\nautomatic = false\n").unwrap();
     let _launcher = Launcher::start_with(
         Command::new(PROGRAM).env("AGORA_HISTORY_CACHE_MIB", "0"),
         &["--config", config.to_str().unwrap()],

@@ -11,6 +11,7 @@ use agora_group::Seed;
 use agora_ledger::Posting;
 use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
+use agora_storage::internal::Repair;
 use agora_storage::{Directory, StorageError};
 use anyhow::{Context, anyhow, bail, ensure};
 
@@ -35,7 +36,7 @@ const UNFINISHED: &str = ".unfinished";
 const SOURCE: &str = ".source";
 /// The file that a running node keeps locked.
 const LOCK: &str = "lock";
-const SKIPPED: [&str; 2] = ["lost+found", "scratch"];
+const SKIPPED: [&str; 3] = ["lost+found", "scratch", "repairs"];
 /// Deeper than any data directory. It ends cycles of symlinks.
 const DEPTH_MAX: usize = 8;
 
@@ -91,14 +92,14 @@ pub async fn recover(config: &ClusterConfig, name: &str, into: &Path) -> anyhow:
     }
     // The data is private to its owner.
     fs::DirBuilder::new().recursive(true).mode(0o700).create(into)?;
-    let staging = ClusterConfig { data: into.join(UNFINISHED), ..config.clone() };
-    if staging.data.exists() {
-        fs::remove_dir_all(&staging.data)?;
+    let unfinished = into.join(UNFINISHED);
+    if unfinished.exists() {
+        fs::remove_dir_all(&unfinished)?;
     }
-    let filled = fill(kind, config, name, &staging).await;
-    let upto = filled
+    let filled = fill_from_newest(kind, config, name, &unfinished).await;
+    let filled = filled
         .with_context(|| format!("can't recover the {} database from {}", kind.name(), survivor.display()));
-    let recovered = upto.and_then(|upto| {
+    let recovered = filled.and_then(|(upto, staging)| {
         for (name, path) in &directories {
             fs::rename(staging.data_of(name), path)?;
         }
@@ -107,7 +108,7 @@ pub async fn recover(config: &ClusterConfig, name: &str, into: &Path) -> anyhow:
         Ok(Recovered { database: kind.name(), upto, directories })
     });
     // On failure the next attempt deletes it.
-    let _ = fs::remove_dir_all(&staging.data);
+    let _ = fs::remove_dir_all(&unfinished);
     recovered
 }
 
@@ -121,14 +122,39 @@ async fn create_all(kind: Kind, config: &ClusterConfig) -> anyhow::Result<Vec<Di
     Ok(directories)
 }
 
-async fn fill(
+/// A node whose repair has not finished also has the data that it set aside, which may be the only whole copy.
+async fn fill_from_newest(
     kind: Kind,
     config: &ClusterConfig,
     name: &str,
-    staging: &ClusterConfig,
-) -> anyhow::Result<u64> {
-    let copied = ClusterConfig { data: staging.data.join(SOURCE), ..config.clone() };
-    let (source, copy) = (config.data_of(name), copied.data_of(name));
+    unfinished: &Path,
+) -> anyhow::Result<(u64, ClusterConfig)> {
+    let staging = |name: String| ClusterConfig { data: unfinished.join(name), ..config.clone() };
+    let (own, first) = (config.data_of(name), staging("own".into()));
+    let mut newest = fill(kind, own.clone(), name, &first).await.map(|upto| (upto, first));
+    let is_running = |error: &anyhow::Error| matches!(error.downcast_ref(), Some(StorageError::InUse { .. }));
+    for repair in Repair::all(&own)?.into_iter().filter(Repair::has_old_data) {
+        if newest.as_ref().is_err_and(is_running) {
+            break;
+        }
+        let (staging, old) = (staging(repair.began_ms.to_string()), repair.path.display());
+        match fill(kind, repair.path.clone(), name, &staging).await {
+            Ok(upto) if newest.as_ref().is_ok_and(|(newest, _)| *newest >= upto) => {}
+            Ok(upto) => {
+                tracing::warn!(
+                    "using {old}, which the node set aside for a repair, and which is ahead of its new data"
+                );
+                newest = Ok((upto, staging));
+            }
+            Err(error) => tracing::warn!("the data that the node set aside is of no use: {error:#}"),
+        }
+    }
+    newest
+}
+
+async fn fill(kind: Kind, source: PathBuf, name: &str, staging: &ClusterConfig) -> anyhow::Result<u64> {
+    let copied = ClusterConfig { data: staging.data.join(SOURCE), ..staging.clone() };
+    let copy = copied.data_of(name);
     let [source_name, copy_name] = [&source, &copy].map(|path| path.display().to_string());
     tokio::task::spawn_blocking(move || copy_data(&source, &copy)).await??;
     // Name the source in errors, since the copy is about to be deleted.

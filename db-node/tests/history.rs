@@ -222,7 +222,7 @@ async fn a_node_without_its_directory_keeps_up_and_one_that_cannot_apply_stays_u
     until("a command reads the corruption", async || {
         corrupt_history(&nodes, &names[1]);
         shop(&database, 0..1).await;
-        nodes.log(&names[1]).contains("stays up only to report")
+        nodes.log(&names[1]).contains("stays up because of its alarm")
     })
     .await;
     until("it names the remedy", async || is_unready(&nodes, &names[1], "replace-node").await).await;

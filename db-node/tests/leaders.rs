@@ -248,6 +248,7 @@ async fn a_flipped_bit_in_the_last_entry_is_corruption_not_a_torn_write() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[at] ^= 1;
     std::fs::write(&path, bytes).unwrap();
+    std::fs::write(nodes.config(), nodes.file.to_toml().unwrap() + "[repair]\nautomatic = false\n").unwrap();
     nodes.start(Role::Product, &leader);
     assert_eq!(tokio::task::block_in_place(|| nodes.ended(&leader)).code(), Some(1));
     assert!(nodes.log(&leader).contains("of its log is corrupt"), "{}", nodes.log(&leader));

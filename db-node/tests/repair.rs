@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use agora_db_node::recovery;
 use agora_machine::internal::REPAIRS;
 use agora_process::Role;
 use agora_proto::alarm::Kind;
@@ -16,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tonic::transport::Endpoint;
 
-use crate::nodes::items::register_item;
+use crate::nodes::items::{self, register_item};
 use crate::nodes::members::{Members, until};
 use crate::nodes::seed;
 use crate::small_disk::SmallDisk;
@@ -186,6 +187,8 @@ async fn a_lone_node_exits_and_one_that_may_not_repair_itself_waits() {
 async fn a_node_on_the_data_of_another_group_keeps_it() {
     let (mut group, mut other) =
         tokio::join!(Members::opened(Role::Product, 3), Members::opened(Role::Product, 3));
+    let noted = || fs::read(other.data(0).join("group")).is_ok_and(|id| !id.is_empty());
+    until("it has noted its group", async || noted()).await;
     other.kill(&[0, 1, 2]);
     group.kill(&[0]);
     group.nodes.delete_data(&group.names[0]);
@@ -193,6 +196,35 @@ async fn a_node_on_the_data_of_another_group_keeps_it() {
     group.start(&[0]);
     group.mark(0);
     group.until_refused(0, "product-2, product-3: of another group").await;
+    group.corrupt(0);
+    group.until_refused(0, "product-2, product-3: of another group").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_finds_the_data_that_a_repair_set_aside_and_the_new_group_wipes_no_unknown_data() {
+    let mut group = Members::opened(Role::Product, 3).await;
+    let item = register_item(&group.nodes.product(), "last").await.id.unwrap();
+    let current = async |name| group.nodes.status(name, true).await.unwrap().applied;
+    let last = join_all(group.names.iter().map(|name| current(name))).await.into_iter().max().unwrap();
+    until("it has the last write", async || current(&group.names[0]).await >= last).await;
+    group.kill(&[0, 1, 2]);
+    // As if its peers had failed just after the grant.
+    Repair::begin(&group.data(0), 1).unwrap();
+    group.start(&[0]);
+    group.until_unready(0, "it is repairing itself").await;
+    let into = group.nodes.config().with_file_name("new");
+    let recover = async |group: &Members| recovery::recover(&group.nodes.file, "product-1", &into).await;
+    assert!(format!("{:#}", recover(&group).await.unwrap_err()).contains("in use"));
+    group.kill(&[0]);
+    for (name, path) in recover(&group).await.unwrap().directories.into_iter().take(2) {
+        group.nodes.delete_data(&name);
+        fs::rename(path, group.nodes.file.data_of(&name)).unwrap();
+    }
+    let _ = fs::remove_file(group.data(2).join("group"));
+    group.start(&[0, 1, 2]);
+    group.corrupt(2);
+    group.until_refused(2, "the corrupt data may be from before").await;
+    assert!(items::item(&group.nodes.product(), item).await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -170,8 +170,9 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
         writes => unknown <= status.group_size(role) / 2 && writes.iter().all(|write| !write.progressed),
     };
     // `lost_quorum` takes the voters that could not be asked for live ones.
-    let is_unexplained =
-        (unknown > 0 || unprobed_voters(status, role).is_empty()) && !too_few_answer(status, role);
+    let is_unexplained = (unknown > 0 || unprobed_voters(status, role).is_empty())
+        && !too_few_answer(status, role)
+        && !status.awaits_operator(role);
     (is_stalled && is_unexplained && lost_quorum(status, checkup, role).is_none()).then(|| {
         (Level::Unavailable, format!("{}: commits nothing, although a quorum answers", tier_name(role)))
     })
@@ -329,6 +330,12 @@ mod tests {
                 "{letters}"
             );
         }
+    }
+
+    #[test]
+    fn damaged_nodes_are_not_called_a_quorum() {
+        let expected = "product database: 0 of 3 ready; check a, b, c";
+        assert_eq!(verdict(&group_of("ooe")), (Level::Unavailable, expected.into()));
     }
 
     #[test]

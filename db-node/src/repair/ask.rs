@@ -84,7 +84,7 @@ impl Repairer {
                 "it has done so {REPAIRS_MAX} times in a day: its disk is failing, and should be replaced"
             ))
         } else {
-            self.run.failure.as_ref().map(|error| format!("it {error}"))
+            self.run.failure.as_ref().map(|error| format!("it {error}; a restart tries again"))
         }
     }
 
@@ -114,23 +114,30 @@ impl Repairer {
                 Outcome::Refused("the other nodes in its cluster file are no majority of the voters".into())
             }
             None => {
+                let is_any_silent = refusals.contains_key(&None);
                 let reasons = refusals.into_iter().map(|(why, mut names)| {
                     names.sort_unstable();
-                    format!("{}: {why}", names.join(", "))
+                    format!("{}: {}", names.join(", "), why.as_deref().unwrap_or("no answer"))
                 });
                 let reasons = Vec::from_iter(reasons).join("; ");
-                Outcome::Refused(format!("no majority of its group backs that yet ({reasons})"))
+                let first = if is_any_silent {
+                    ". First start the nodes that are down, which may be enough"
+                } else {
+                    ""
+                };
+                Outcome::Refused(format!("no majority of its group backs that yet ({reasons}){first}"))
             }
         }
     }
 }
 
-async fn ask(peer: &Peer, request: Request) -> (&Peer, Result<State, String>) {
+/// Fails with the peer's reason, if it answers.
+async fn ask(peer: &Peer, request: Request) -> (&Peer, Result<State, Option<String>>) {
     let answer = match timeout(TIMEOUT, peer.repairs().back(request)).await {
         Ok(Ok(state)) => Ok(state.into_inner()),
-        Ok(Err(status)) if status.code() == Code::FailedPrecondition => Err(status.message().into()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err("not upgraded yet".into()),
-        Ok(Err(_)) | Err(_) => Err("no answer".into()),
+        Ok(Err(status)) if status.code() == Code::FailedPrecondition => Err(Some(status.message().into())),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Err(Some("not upgraded yet".into())),
+        Ok(Err(_)) | Err(_) => Err(None),
     };
     (peer, answer)
 }

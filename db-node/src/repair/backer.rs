@@ -53,6 +53,8 @@ impl Backer {
         let mut namesakes = list.members.iter().filter(|it| it.name.is_empty() || it.name == caller.name);
         if ![0, list.group].contains(&caller.group) {
             Err("of another group".into())
+        } else if caller.group == 0 && self.group.system().is_some_and(|it| it.cluster.id_floor > 0) {
+            Err("restored or recovered, and the corrupt data may be from before that".into())
         } else if !namesakes.any(|it| it.seat as u64 == caller.member) {
             Err(format!("{} is no member", caller.name))
         } else if version < REPAIRS {

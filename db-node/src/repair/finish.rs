@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use agora_group::internal::GroupStatus;
+use agora_group::internal::Remedy;
 use agora_machine::internal::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::database::StatusRequest;
@@ -52,25 +52,40 @@ impl Repairer {
     }
 
     async fn until_voter(&self) {
-        let began = Instant::now();
-        while let GroupStatus { not_ready_because: Some(why), applied, .. } = self.group.protocol_status() {
+        let (began, alarms) = (Instant::now(), self.group.alarms());
+        let (mut progress, mut advanced_at) = (self.progress(), began);
+        while let Some(why) = self.group.protocol_status().not_ready_because {
+            if std::mem::replace(&mut progress, self.progress()) != progress {
+                advanced_at = Instant::now();
+            }
+            alarms.set_remedy(match advanced_at.elapsed() < GRANT_LASTS {
+                true => Remedy::Automatic("That needs no operator".into()),
+                false => Remedy::Manual(format!(
+                    "That makes no progress, so check the other members. If none is sound, stop the group and run \
+                     `agora recover {} --into DIR`, which also tries the data that it has set aside",
+                    self.name
+                )),
+            });
             // The protocol's words for an empty node would suggest that the group is gone.
-            let is_joining =
-                applied == 0 && self.group.snapshot_progress().is_none() && began.elapsed() < TIMEOUT;
+            let is_joining = progress == (0, None) && began.elapsed() < TIMEOUT;
             let why = if is_joining { "it waits for its group to add its new disk" } else { &why };
-            self.group.alarms().set(AlarmKind::Repairing, Some(format!("it is repairing itself: {why}")));
+            alarms.set(AlarmKind::Repairing, Some(format!("it is repairing itself: {why}")));
             sleep(POLL).await;
         }
-        self.group.alarms().set(AlarmKind::Repairing, None);
+        alarms.set(AlarmKind::Repairing, None);
+        alarms.set_remedy(self.first_remedy());
+    }
+
+    fn progress(&self) -> (u64, Option<u64>) {
+        (self.group.protocol_status().applied, self.group.snapshot_progress())
     }
 
     /// Renews only after progress, so that a repair that is stuck does not hold up the others.
     async fn keep_grant(&self) {
-        let progress = || (self.group.protocol_status().applied, self.group.snapshot_progress());
-        let mut before = progress();
+        let mut before = self.progress();
         loop {
             sleep(RENEW_INTERVAL).await;
-            if std::mem::replace(&mut before, progress()) != before {
+            if std::mem::replace(&mut before, self.progress()) != before {
                 let config = self.current_config().await;
                 let renew =
                     async |peer: Peer| timeout(TIMEOUT, peer.repairs().renew(self.request(&config))).await;

@@ -7,6 +7,7 @@
 mod ask;
 mod backer;
 mod finish;
+mod group_id;
 mod peers;
 mod supervisor;
 
@@ -20,7 +21,7 @@ use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::repair::repairs_server::RepairsServer;
 use agora_storage::internal::Repair;
 use futures::FutureExt;
-use futures::future::{join, pending};
+use futures::future::{join3, pending};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -44,6 +45,8 @@ pub(crate) struct Repairer {
     me: usize,
     /// The repairs that its directory has a record of.
     repairs: Vec<Repair>,
+    /// The id in its directory when the run began, or 0.
+    stored_group_id: u64,
     group: GroupHandle,
     service: Service,
     dialer: Dialer,
@@ -63,13 +66,28 @@ impl Repairer {
         service: Service,
     ) -> anyhow::Result<Arc<Repairer>> {
         let (me, directory) = (member::id_of(kind, &run.config, name)?, run.config.data_of(name));
-        let repairs = tokio::task::spawn_blocking(move || Repair::all(&directory)).await??;
+        let read = move || Repair::all(&directory).map(|repairs| (repairs, group_id::read(&directory)));
+        let (repairs, stored_group_id) = tokio::task::spawn_blocking(read).await??;
         let (name, stop, delay) = (name.to_owned(), run.stop.clone(), Mutex::default());
-        let repairer = Arc::new(Repairer { kind, name, me, repairs, group, service, dialer, run, delay });
+        let repairer = Arc::new(Repairer {
+            kind,
+            name,
+            me,
+            repairs,
+            stored_group_id,
+            group,
+            service,
+            dialer,
+            run,
+            delay,
+        });
         repairer.group.alarms().set_remedy(repairer.first_remedy());
         let own = Arc::clone(&repairer);
         spawn(
-            stop.run_until_cancelled_owned(async move { join(own.repair(), own.export()).await }).map(drop),
+            stop.run_until_cancelled_owned(async move {
+                join3(own.repair(), own.export(), own.store_group_id()).await
+            })
+            .map(drop),
         );
         Ok(repairer)
     }
@@ -107,6 +125,7 @@ impl Repairer {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let times = match self.recent_repairs() {
             0 => None,
+            _ if self.group.alarms().is_raised(AlarmKind::Repairing) => None,
             1 => Some("once".to_owned()),
             count => Some(format!("{count} times")),
         };
@@ -137,7 +156,7 @@ impl Repairer {
             ),
             false => format!(
                 "Check the disk, and run `agora replace-node {name}`. If the group has no majority or no sound \
-                 member left, stop it and run `agora recover NODE --into DIR` with its best member"
+                 member left, stop it and run `agora recover NODE --into DIR` with a sound member, or else with each in turn"
             ),
         };
         format!("{first}. If that can't read the data, {last_resort}")

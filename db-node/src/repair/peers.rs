@@ -51,7 +51,7 @@ impl Repairer {
         message!(Request {
             cluster: config.cluster.clone(),
             database: self.kind.name().into(),
-            group: self.group.members().group,
+            group: Some(self.group.members().group).filter(|id| *id != 0).unwrap_or(self.stored_group_id),
             member: self.me as u64,
             name: self.name.clone(),
             round: rand::random(),

@@ -8,7 +8,7 @@
 //!   unchanged parts.
 //! - `history-ID/`: the tables that outgrow RAM.
 //! - `damaged`, once corruption was found.
-//! - `repairs/`, once the node has repaired itself.
+//! - `group`, the id of the node's group, and `repairs/`, once the node has repaired itself.
 //!
 //! The WAL is in plain files by default; sled ([`Medium`]) about doubles the sync latency. Checkpoints avoid
 //! sled, which takes almost three times the space even for sorted input, and never returns it.
@@ -59,5 +59,6 @@ pub use sync::syncs;
 pub mod internal {
     pub use crate::error::REMEDIES;
     pub use crate::free_space::check_room;
+    pub use crate::names::GROUP_ID;
     pub use crate::repairs::Repair;
 }

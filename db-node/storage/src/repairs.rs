@@ -31,6 +31,10 @@ impl Repair {
     pub fn begin(directory: &Path, now_ms: u64) -> Result<Repair, StorageError> {
         let _lock = DirectoryLock::acquire(directory)?;
         let (failed, repairs) = (StorageError::io(directory, "set the data aside"), directory.join(REPAIRS));
+        if let Some(link) = data(directory).map_err(&failed)?.iter().find(|path| path.is_symlink()) {
+            // The new data would land on another disk, and the old would never be erased.
+            return Err(failed(io::Error::other(format!("{} is a symlink", link.display()))));
+        }
         let moving = repairs.join(MOVING);
         fs::create_dir_all(&moving).map_err(&failed)?;
         sync_directory(&repairs)?;
@@ -65,7 +69,9 @@ impl Repair {
     /// I/O failed.
     pub fn all(directory: &Path) -> Result<Vec<Repair>, StorageError> {
         let paths = match entries(&directory.join(REPAIRS)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                Vec::new()
+            }
             paths => paths.map_err(StorageError::io(directory, "list the repairs"))?,
         };
         let repair =
@@ -75,7 +81,7 @@ impl Repair {
 
     /// Whether any of the old data is left.
     pub fn has_old_data(&self) -> bool {
-        entries(&self.path).is_ok_and(|entries| !entries.is_empty())
+        data(&self.path).is_ok_and(|entries| !entries.is_empty())
     }
 
     /// Deletes the old data, and keeps the record.
@@ -85,7 +91,7 @@ impl Repair {
     pub fn delete_old_data(&self) -> Result<(), StorageError> {
         let delete =
             |path: &PathBuf| if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-        let deleted = entries(&self.path).and_then(|entries| entries.iter().try_for_each(delete));
+        let deleted = data(&self.path).and_then(|entries| entries.iter().try_for_each(delete));
         deleted.map_err(StorageError::io(&self.path, "delete the old data"))?;
         sync_directory(&self.path)
     }
@@ -98,13 +104,16 @@ impl Repair {
 
 fn move_data(from: &Path, to: &Path) -> Result<(), StorageError> {
     let failed = StorageError::io(from, "move the data");
-    for path in entries(from).map_err(&failed)? {
-        if let Some(name) = path.file_name().filter(|name| is_data(name)) {
-            fs::rename(&path, to.join(name)).map_err(&failed)?;
-        }
+    for path in data(from).map_err(&failed)? {
+        fs::rename(&path, to.join(path.file_name().unwrap_or_default())).map_err(&failed)?;
     }
     sync_directory(to)?;
     sync_directory(from)
+}
+
+/// The node's own files in a directory.
+fn data(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(entries(directory)?.into_iter().filter(|path| path.file_name().is_some_and(is_data)).collect())
 }
 
 fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -144,11 +153,26 @@ mod tests {
     }
 
     #[test]
+    fn what_an_operator_has_put_there_is_neither_moved_nor_deleted() {
+        let root = tempfile::tempdir().unwrap();
+        let (node, old) = (root.path().join("node"), disk(&root.path().join("node")));
+        let ticket = node.join("repairs/2026/ticket.txt");
+        fs::create_dir_all(ticket.parent().unwrap()).and_then(|()| fs::write(&ticket, "new disk")).unwrap();
+        let [notes] = &Repair::all(&node).unwrap()[..] else { panic!() };
+        notes.delete_old_data().map(|()| notes.forget()).unwrap();
+        assert!(!notes.has_old_data() && ticket.exists());
+
+        fs::rename(node.join("log"), root.path().join("fast")).unwrap();
+        std::os::unix::fs::symlink(root.path().join("fast"), node.join("log")).unwrap();
+        assert!(Repair::begin(&node, 7).unwrap_err().to_string().contains("log is a symlink"));
+        assert_eq!(disk(&node), old);
+    }
+
+    #[test]
     fn a_crash_after_any_subset_of_the_renames_is_undone() {
         let root = tempfile::tempdir().unwrap();
         let (old, moving) = (disk(root.path()), root.path().join(REPAIRS).join(MOVING));
-        let mut data = entries(root.path()).unwrap();
-        data.retain(|path| is_data(path.file_name().unwrap()));
+        let data = data(root.path()).unwrap();
         assert!(data.len() >= 3, "{data:?}");
         for subset in 0..1 << data.len() {
             fs::create_dir_all(&moving).unwrap();

@@ -21,7 +21,7 @@ pub struct Alarms {
     is_unjudged: Arc<AtomicBool>,
 }
 
-/// What follows the cause in the alarm `Damaged`. It changes as the node tries to repair itself.
+/// What follows the cause in the alarms `Damaged` and `Repairing`. It changes as the node tries to repair itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// What the node waits for.
@@ -88,11 +88,12 @@ impl Alarms {
     }
 
     fn describe(&self, kind: Kind, detail: String) -> Alarm {
-        let (detail, is_automatic) = match self.remedy.read().as_ref().filter(|_| kind == Kind::Damaged) {
-            Some(Remedy::Automatic(remedy)) => (format!("{detail}. {remedy}"), true),
-            Some(Remedy::Manual(remedy)) => (format!("{detail}. {remedy}"), false),
-            None => (detail, kind == Kind::Repairing),
-        };
+        let (detail, is_automatic) =
+            match self.remedy.read().as_ref().filter(|_| matches!(kind, Kind::Damaged | Kind::Repairing)) {
+                Some(Remedy::Automatic(remedy)) => (format!("{detail}. {remedy}"), true),
+                Some(Remedy::Manual(remedy)) => (format!("{detail}. {remedy}"), false),
+                None => (detail, false),
+            };
         message!(Alarm { kind: kind.into(), detail, is_automatic })
     }
 
