@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-const CURRENT: [&str; 15] = [
+const CURRENT: [&str; 16] = [
     "common",
     "customer",
     "product",
@@ -18,11 +18,13 @@ const CURRENT: [&str; 15] = [
     "shop",
     "news",
     "repair",
+    "trace",
 ];
 /// Retired packages that repeat a part of a database's messages. gRPC reflection still knows them.
 const TWINS: [&str; 3] = ["customer_extension", "orders", "product_extension"];
 /// These get Rust types, but stay out of gRPC reflection.
 const RETIRED: [&str; 5] = ["broadcast", "raft", "snapshot", "calls/customer", "calls/product"];
+const DATABASES: [&str; 3] = ["customer", "product", "ledger"];
 const ENVELOPES: [&str; 3] = ["Command", "Query", "Response"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -35,15 +37,25 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("descriptors.bin"), protox::prost::Message::encode_to_vec(&served))?;
     std::fs::write(out.join("all_descriptors.bin"), protox::prost::Message::encode_to_vec(&all))?;
 
-    let mut field_types = BTreeMap::new();
+    let (mut field_types, mut call_names) = (BTreeMap::new(), String::new());
     for file in &all.file {
         let package = file.package().trim_start_matches("agora.v1.");
         for message in &file.message_type {
+            if DATABASES.contains(&package) && ["Command", "Query"].contains(&message.name()) {
+                for call in message.field.iter().filter(|it| it.oneof_index.is_some()) {
+                    let (is_command, (first, rest)) =
+                        (message.name() == "Command", call.json_name().split_at(1));
+                    let name = first.to_uppercase() + rest;
+                    call_names +=
+                        &format!("({package:?}, {is_command}, {}) => Some({name:?}),\n", call.number());
+                }
+            }
             field_types
                 .insert((package, message.name()), message.field.iter().map(|it| it.type_name()).collect());
         }
         field_types.extend(file.enum_type.iter().map(|it| ((package, it.name()), Vec::new())));
     }
+    std::fs::write(out.join("call_names.rs"), format!("|call| match call {{\n{call_names}_ => None }}"))?;
     let exhaustive = exhaustive_types(&field_types);
     let mut builder = tonic_prost_build::configure()
         .bytes(".")
@@ -53,8 +65,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::Batching");
     for &(package, name) in field_types.keys() {
         let (path, is_twin) = (format!(".agora.v1.{package}.{name}"), TWINS.contains(&package));
-        let may_grow =
-            ["customer", "product", "ledger", "alarm", "shop", "news", "repair"].contains(&package);
+        let may_grow = ["customer", "product", "ledger", "alarm", "shop", "news", "repair", "admin.trace"]
+            .contains(&package);
         if is_twin && !ENVELOPES.contains(&name) {
             // `compat` re-exports the current type under this name.
             builder = builder.extern_path(path, format!("crate::{package}::{name}"));

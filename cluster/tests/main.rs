@@ -33,4 +33,5 @@ mod strays;
 mod tls;
 #[path = "common/tool.rs"]
 mod tool;
+mod trace;
 mod upgrade;

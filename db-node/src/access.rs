@@ -69,6 +69,7 @@ mod tests {
         assert_eq!(allowed("/agora.v1.database.Database/Pipeline"), [true, false, false, false]);
         assert_eq!(allowed("/agora.v1.news.News/Follow"), [true, true, false, false]);
         assert_eq!(allowed("/agora.v1.peer.Peer/Link"), [false, false, true, false]);
+        assert_eq!(allowed("/agora.v1.admin.trace.Recorder/Follow"), [true, false, false, false]);
         assert_eq!(allowed("/agora.v1.shop.Shop/Describe"), [true; 4]);
         assert_eq!(allowed("/agora.v1.shop.Shop/Exchange"), [false, false, true, true]);
         assert_eq!(allowed("/agora.v1.shop.Shop/Recover"), [true, false, false, false]);

@@ -5,7 +5,7 @@
 //!
 //! - `args`: the command line.
 //! - `node`: the process lifecycle.
-//! - `connections`: the connection limit.
+//! - `grpc`, `connections`: the server, and its connection limit.
 //! - `access`: authorization by certificate role.
 //! - `monitor`, `probes`, `stuck`: the group's status as metrics and health checks.
 //! - [`ledger`]: the node inside the financial service, and the migration of its earlier formats.
@@ -25,6 +25,7 @@ mod compat;
 mod connections;
 mod data;
 mod disk_space;
+mod grpc;
 pub mod ledger;
 mod member;
 mod monitor;
@@ -49,6 +50,7 @@ pub use compat::{recovery, restore};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::bootstrap::recover;
+    pub use crate::grpc::serve_recorder;
     pub use crate::ledger::node::start_ledger;
     pub use crate::new_shop::NewShop;
     pub use crate::repair::{Run, supervise};

@@ -10,15 +10,14 @@ use agora_process::internal::{ClusterConfig, bind_server};
 use agora_storage::Directory;
 use anyhow::anyhow;
 use futures::future::{BoxFuture, OptionFuture, join};
-use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::{Routes, RoutesBuilder};
-use tonic::transport::Server;
 
 use crate::args::{Args, Kind};
-use crate::connections::{Connection, connections, secured};
+use crate::connections::{connections, secured};
+use crate::grpc::{Grpc, PREFACE_TIMEOUT};
 use crate::monitor::DiskSize;
 use crate::probes::Probes;
 use crate::repair::{Repairer, Run, supervise};
@@ -31,16 +30,8 @@ use crate::{access, data, member, monitor, stuck};
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long connections may take to close after that.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Large enough that only the limits on calls and messages apply backpressure.
-const WINDOW_BYTES: u32 = 16 << 20;
 /// Peers and clients need one or two connections each. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 512;
-/// Real clients send the HTTP/2 preface at once.
-pub(crate) const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Streams on one connection: clients need one or two.
-const STREAMS: u32 = 32;
-/// The keepalive interval, which detects clients whose machine has vanished.
-const PING_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs a node until shutdown.
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
@@ -65,12 +56,6 @@ async fn start_and_serve(kind: Kind, name: String, run: Run) -> anyhow::Result<(
     let accepts_http1 = matches!(server.acceptor, Acceptor::Plain);
     let incoming = secured(connections(server.listener, CONNECTIONS, PREFACE_TIMEOUT), server.acceptor);
     node.serve(Grpc { incoming: incoming.boxed(), accepts_http1 }, None).await
-}
-
-/// The connections of a node's gRPC server.
-pub(crate) struct Grpc {
-    pub incoming: BoxStream<'static, std::io::Result<Connection<agora_net::Stream>>>,
-    pub accepts_http1: bool,
 }
 
 /// A started member with its services.
@@ -167,6 +152,7 @@ impl Node {
         let warnings = move || upkeep.iter().flat_map(Upkeep::warnings).chain(repairer.warnings()).collect();
         routes.add_service(service.server());
         routes.add_service(service.news());
+        routes.add_service(agora_recorder::service());
         routes.add_service(service.diagnostics(Arc::new(warnings)));
         routes.add_service(service.admin(config.cluster.clone(), kind.barrier_query().into()));
         let routes =
@@ -181,15 +167,7 @@ impl Node {
         let Node { name, routes, service, member, stop, .. } = self;
         let running = member.as_ref().map(|(running, _)| running);
         let close = CancellationToken::new();
-        let server = Server::builder()
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
-            .max_concurrent_streams(STREAMS)
-            .http2_keepalive_interval(Some(PING_AFTER))
-            .accept_http1(grpc.accepts_http1)
-            .add_routes(routes)
-            .serve_with_incoming_shutdown(grpc.incoming, close.clone().cancelled_owned());
-        let mut server = tokio::spawn(server);
+        let mut server = tokio::spawn(grpc.serve(routes, close.clone()));
         let http = http.map(|http| AbortOnDropHandle::new(tokio::spawn(http)));
         let outcome = tokio::select! {
             () = stop.cancelled() => Ok(()),

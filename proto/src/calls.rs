@@ -11,6 +11,7 @@ use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost::{DecodeError, Message};
 
 use crate::common::{Code, Refusal};
+use crate::database::call;
 use crate::ledger;
 use crate::v1::{customer, product};
 
@@ -95,6 +96,24 @@ fn decode_fields<M: Message + Default>(
         }
     }
     Ok(message)
+}
+
+/// The name of the call in an encoded command or query, such as `BeginPurchase`. It reads only the fields' keys.
+pub fn call_name(database: &str, call: &call::Body) -> Option<&'static str> {
+    let name_of: fn((&str, bool, u32)) -> Option<&'static str> =
+        include!(concat!(env!("OUT_DIR"), "/call_names.rs"));
+    let package = if database == "financial" { "ledger" } else { database };
+    let (is_command, mut bytes) = match call {
+        call::Body::Command(bytes) => (true, &bytes[..]),
+        call::Body::Query(bytes) => (false, &bytes[..]),
+    };
+    loop {
+        let (field, wire_type) = decode_key(&mut bytes).ok()?;
+        if let Some(name) = name_of((package, is_command, field)) {
+            return Some(name);
+        }
+        skip_field(wire_type, field, &mut bytes, DecodeContext::default()).ok()?;
+    }
 }
 
 /// The encoded `Response` to an unknown call, which is the same in every database.
@@ -182,6 +201,17 @@ mod tests {
         let sweep = product::command::Body::Sweep(product::Sweep {});
         assert_eq!(product::Command::decode_call(&bytes), Ok(sweep.into()));
         assert!(product::Command::decode_call(&[field(10, b"\xff"), field(202, b"")].concat()).is_err());
+    }
+
+    #[test]
+    fn a_call_is_named_after_its_field_wherever_that_stands() {
+        let begin = [field(2047, b"trace"), field(1, b"key"), field(10, b"")].concat();
+        assert_eq!(call_name("customer", &call::Body::Command(begin.into())), Some("BeginPurchase"));
+        assert_eq!(call_name("product", &call::Body::Query(field(2, b"lamp").into())), Some("Search"));
+        assert_eq!(call_name("financial", &call::Body::Command(field(2, b"id").into())), Some("Void"));
+        for garbage in [vec![], vec![0xff], field(99, b"")] {
+            assert_eq!(call_name("product", &call::Body::Command(garbage.into())), None);
+        }
     }
 
     #[test]

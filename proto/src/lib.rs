@@ -79,6 +79,12 @@ pub mod repair {
     tonic::include_proto!("agora.v1.repair");
 }
 
+/// The recorder of a process's messages.
+pub mod trace {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.admin.trace");
+}
+
 /// Client sessions and control entries, which both databases share.
 pub mod system {
     #![allow(missing_docs, clippy::doc_markdown)]
@@ -116,7 +122,7 @@ pub use purpose::Purpose;
 /// For Agora's own crates. This is no API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::calls::{CallMessage, unknown_call_response};
+    pub use crate::calls::{CallMessage, call_name, unknown_call_response};
     pub use crate::currency::{CURRENCY_HEADER, Currency};
     pub use crate::duration::{TimeError, TimeUnit, parse_time};
     pub use crate::silence::{TICKS, smoothed_rtt, until_silent_for};

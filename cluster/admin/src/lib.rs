@@ -84,7 +84,7 @@ pub mod internal {
         belongs_here, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
         wildcard,
     };
-    pub use crate::prober::reported_members;
+    pub use crate::prober::{describe as describe_status, reported_members};
     pub use crate::status::{Alarm, ClusterStatus, ProcessStatus};
     pub use crate::survey::Survey;
     pub use crate::takeover::Takeover;

@@ -382,7 +382,8 @@ impl Prober {
         self.channel(role, address).map(DatabaseClient::new)
     }
 
-    pub(crate) fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
+    #[doc(hidden)]
+    pub fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
         let mut nodes = self.nodes.lock();
         if let Some(channel) = nodes.get(&(role, address.clone())) {
             return Ok(channel.clone());
@@ -461,7 +462,7 @@ pub(crate) async fn call<T>(
 }
 
 /// Why a gRPC call failed. tonic calls every failure to connect "tcp connect error"; the cause is in its sources.
-pub(crate) fn describe(status: &tonic::Status) -> String {
+pub fn describe(status: &tonic::Status) -> String {
     match io_cause(status) {
         Some(cause) => cause,
         None if status.message().is_empty() => format!("gRPC status {}", status.code()),

@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 
+use agora_recorder::loss::PERCENT_MAX;
+use agora_trace::Diagram;
 use agora_workload::network::{Cut, Direction, Flow, Network};
-use anyhow::{Context, Result, ensure};
+use agora_workload::shoppers::Shop;
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, watch};
 
-use crate::backend::{Finding, Launcher, Signal};
+use crate::backend::{Finding, Launcher, Observer, Signal};
 use crate::board::Board;
 use crate::events::Tone;
 use crate::load::{CUSTOMERS_MAX, Load};
 use crate::scenario;
+use crate::scenes::{self, Scene, Stage};
 
 const IN_FLIGHT_MAX: usize = 32;
+const BUSY: &str = "a scenario, an audit or a recording is still running";
 
 #[derive(Debug, Deserialize)]
 #[serde(tag = "action", rename_all = "lowercase", deny_unknown_fields)]
@@ -27,27 +32,44 @@ pub enum Action {
     Wipe { process: String },
     Corrupt { process: String },
     Load { customers: u16 },
+    Loss { percent: u32 },
     Scenario { number: u8 },
     Audit,
+}
+
+/// A request for a picture. Without a scene, it shows whatever the cluster does.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Picture {
+    scene: Option<Scene>,
 }
 
 pub struct Demo {
     pub network: Network,
     pub load: Arc<Load>,
+    pub shop: Shop,
+    pub loss_percent: watch::Sender<u32>,
 }
 
 pub struct Actions {
+    observer: Arc<dyn Observer>,
     launcher: Arc<dyn Launcher>,
     demo: Option<Demo>,
     board: Arc<Board>,
     in_flight: Semaphore,
-    /// Held during a scenario or an audit.
+    /// Held during a scenario, an audit or a recording.
     measuring: Mutex<()>,
 }
 
 impl Actions {
-    pub fn new(launcher: Arc<dyn Launcher>, demo: Option<Demo>, board: Arc<Board>) -> Self {
+    pub fn new(
+        observer: Arc<dyn Observer>,
+        launcher: Arc<dyn Launcher>,
+        demo: Option<Demo>,
+        board: Arc<Board>,
+    ) -> Self {
         Actions {
+            observer,
             launcher,
             demo,
             board,
@@ -68,6 +90,7 @@ impl Actions {
             Action::Wipe { process } => self.wipe(&process).await,
             Action::Corrupt { process } => self.corrupt(&process).await,
             Action::Load { customers } => self.set_load(customers),
+            Action::Loss { percent } => self.set_loss(percent),
             Action::Scenario { number } => self.scenario(number).await,
             Action::Audit => self.measure("Audit".into(), self.launcher.audit()).await,
         }
@@ -134,6 +157,31 @@ impl Actions {
         Ok(())
     }
 
+    fn set_loss(&self, percent: u32) -> Result<()> {
+        let demo = self.demo()?;
+        ensure!(percent <= PERCENT_MAX, "the limit is {PERCENT_MAX} %");
+        self.board.update(|view| {
+            demo.loss_percent.send_replace(percent);
+            view.loss_percent = percent;
+            let tone = if percent > 0 { Tone::Fault } else { Tone::Info };
+            view.log(tone, format!("The customer nodes now lose {percent} % of their messages."));
+        });
+        Ok(())
+    }
+
+    pub async fn draw(&self, Picture { scene }: Picture) -> Result<Diagram> {
+        let _guard = self.measuring.try_lock().ok().context(BUSY)?;
+        let config = self.observer.config();
+        let Some(scene) = scene else { return scenes::live(&config).await };
+        let Demo { load, shop, .. } = self.demo()?;
+        let topology = self.board.read(|view| view.topology.clone()).unwrap_or_default();
+        if let Some(awaited) = scenario::awaited(&topology) {
+            bail!("a scene needs every process: waiting for {awaited}");
+        }
+        let _paused = load.turn.write().await;
+        Stage { config: &config, launcher: &*self.launcher, board: &self.board, shop }.play(scene).await
+    }
+
     async fn scenario(&self, number: u8) -> Result<()> {
         let load = &self.demo()?.load;
         let topology = self.board.read(|view| view.topology.clone()).unwrap_or_default();
@@ -143,7 +191,7 @@ impl Actions {
     }
 
     async fn measure(&self, name: String, work: impl Future<Output = Result<Finding>>) -> Result<()> {
-        let _guard = self.measuring.try_lock().ok().context("a scenario or an audit is still running")?;
+        let _guard = self.measuring.try_lock().ok().context(BUSY)?;
         self.board.update(|view| {
             view.findings.remove(&name);
             view.running = Some(name.clone());

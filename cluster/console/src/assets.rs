@@ -1,10 +1,13 @@
 //! The page's files and the manual, embedded in the program so that both work without a network.
 
+use agora_trace::{Diagram, STYLE, Styling, figures};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
 const HTML: &str = "text/html; charset=utf-8";
+const CSS: &str = "text/css; charset=utf-8";
+const SVG: &str = "image/svg+xml";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 macro_rules! pages {
@@ -20,6 +23,7 @@ const MANUAL: &[(&str, &str)] = pages![
     "chaos",
     "configuration",
     "console",
+    "course",
     "deployment",
     "events",
     "glossary",
@@ -37,6 +41,7 @@ const MANUAL: &[(&str, &str)] = pages![
     "shop",
     "storage",
     "testing",
+    "tracing",
     "transport",
     "tutorial",
     "upgrading",
@@ -45,8 +50,10 @@ const MANUAL: &[(&str, &str)] = pages![
 pub async fn serve(uri: Uri) -> Response {
     let (kind, body) = match uri.path() {
         "/" => (HTML, include_str!("../web/index.html")),
-        "/console.css" => ("text/css; charset=utf-8", include_str!("../web/console.css")),
-        "/icon.svg" => ("image/svg+xml", include_str!("../web/icon.svg")),
+        "/messages" => (HTML, include_str!("../web/messages.html")),
+        "/console.css" => (CSS, include_str!("../web/console.css")),
+        "/diagram.css" => (CSS, STYLE),
+        "/icon.svg" => (SVG, include_str!("../web/icon.svg")),
         "/api.js" => (SCRIPT, include_str!("../web/api.js")),
         "/charts.js" => (SCRIPT, include_str!("../web/charts.js")),
         "/controls.js" => (SCRIPT, include_str!("../web/controls.js")),
@@ -54,11 +61,15 @@ pub async fn serve(uri: Uri) -> Response {
         "/eras.js" => (SCRIPT, include_str!("../web/eras.js")),
         "/main.js" => (SCRIPT, include_str!("../web/main.js")),
         "/manual.js" => (SCRIPT, include_str!("../web/manual.js")),
+        "/messages.js" => (SCRIPT, include_str!("../web/messages.js")),
         "/processes.js" => (SCRIPT, include_str!("../web/processes.js")),
         "/ring.js" => (SCRIPT, include_str!("../web/ring.js")),
         path => match manual(path) {
             Some(file) => file,
-            None => return (StatusCode::NOT_FOUND, "there is no such page").into_response(),
+            None => {
+                let missing = || (StatusCode::NOT_FOUND, "there is no such page").into_response();
+                return figure(path).as_ref().map_or_else(missing, svg);
+            }
         },
     };
     ([(CONTENT_TYPE, kind)], body).into_response()
@@ -72,4 +83,14 @@ fn manual(path: &str) -> Option<(&'static str, &'static str)> {
         ".md" => Some(("text/plain; charset=utf-8", markdown)),
         _ => None,
     })
+}
+
+/// `/manual/NAME/N` is a page's figure, counted from 0.
+fn figure(path: &str) -> Option<Diagram> {
+    let (page, number) = path.strip_prefix("/manual/")?.split_once('/')?;
+    figures(MANUAL.iter().find(|(name, _)| *name == page)?.1).nth(number.parse().ok()?)?
+}
+
+pub fn svg(diagram: &Diagram) -> Response {
+    ([(CONTENT_TYPE, SVG)], diagram.to_svg(Styling::OfThePage)).into_response()
 }

@@ -103,6 +103,7 @@ pub trait Launcher: Send + Sync {
     /// Restarts a database node without its data, and waits until it has rejoined.
     async fn wipe(&self, name: &str) -> anyhow::Result<()>;
     /// Kills a database node and flips a bit in its data. Refuses unless the rest of its group has a quorum.
+    #[doc(hidden)]
     async fn corrupt(&self, _name: &str) -> anyhow::Result<()> {
         anyhow::bail!("this launcher can't corrupt a disk")
     }

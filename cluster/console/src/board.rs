@@ -28,6 +28,8 @@ pub struct View {
     /// Why scenarios can't start yet.
     pub awaited: Option<String>,
     pub customers: Option<u16>,
+    /// The share of their messages that the customer nodes lose on purpose.
+    pub loss_percent: u32,
     /// The scenario or audit in flight.
     pub running: Option<String>,
     /// The last result of each scenario and of the audit.

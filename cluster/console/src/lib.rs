@@ -1,8 +1,8 @@
 //! The live console: a web page on loopback that shows a cluster and, given its launcher, injects faults.
 //!
 //! `monitor` polls the processes, derives the `topology` and its `events`, and posts them on the `board`.
-//! `server` streams the board to pages and receives their `actions`. The crate knows a cluster only through
-//! [`Observer`] and [`Launcher`].
+//! `server` streams the board to pages and receives their `actions`, of which `scenes` record pictures. The crate learns of a
+//! cluster only through [`Observer`] and [`Launcher`].
 
 mod actions;
 mod assets;
@@ -16,6 +16,7 @@ mod metrics;
 mod monitor;
 mod probes;
 mod scenario;
+mod scenes;
 mod server;
 mod slots;
 mod topology;
@@ -84,15 +85,18 @@ impl Console {
             Mode::Demo { launcher, network, shop, customers } => {
                 let (board, load) = (board("demo"), Arc::new(load::Load::new(customers)));
                 board.update(|view| view.customers = Some(customers));
-                tasks.spawn(Arc::clone(&load).run(shop, Arc::clone(&board)));
-                (board, Some(launcher), Some(actions::Demo { network, load }))
+                tasks.spawn(Arc::clone(&load).run(shop.clone(), Arc::clone(&board)));
+                let (loss_percent, wanted) = tokio::sync::watch::channel(0);
+                tasks.spawn(scenes::keep_loss(Arc::clone(&observer), wanted));
+                (board, Some(launcher), Some(actions::Demo { network, load, shop, loss_percent }))
             }
         };
         if demo.is_none() {
             tasks.spawn(metrics::run(Arc::clone(&observer), Arc::clone(&board)));
         }
-        tasks.spawn(monitor::run(observer, launcher.clone(), Arc::clone(&board)));
-        let actions = launcher.map(|launcher| actions::Actions::new(launcher, demo, Arc::clone(&board)));
+        tasks.spawn(monitor::run(Arc::clone(&observer), launcher.clone(), Arc::clone(&board)));
+        let actions =
+            launcher.map(|launcher| actions::Actions::new(observer, launcher, demo, Arc::clone(&board)));
         tasks.spawn(server::serve(listener, guard, board, actions));
         Ok(Console { url, _tasks: tasks })
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use agora_workload::latency::Latencies;
 use agora_workload::shoppers::{Sample, Shop, Shopper};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -26,13 +26,15 @@ const POINT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Load {
     pub customers: watch::Sender<u16>,
+    /// Each call holds it for reading, so a writer pauses the customers.
+    pub turn: RwLock<()>,
     /// Each with the time it was recorded, in order.
     samples: Mutex<VecDeque<(Instant, Sample)>>,
 }
 
 impl Load {
     pub fn new(customers: u16) -> Self {
-        Load { customers: watch::Sender::new(customers), samples: Mutex::default() }
+        Load { customers: watch::Sender::new(customers), turn: RwLock::default(), samples: Mutex::default() }
     }
 
     pub async fn run(self: Arc<Self>, shop: Shop, board: Arc<Board>) {
@@ -67,7 +69,9 @@ impl Load {
             // A random length spreads out the logins, which run Argon2.
             shopper.plan(rand::random_range(SCRIPT_CALLS..2 * SCRIPT_CALLS));
             while index < *wanted.borrow() {
+                let turn = self.turn.read().await;
                 let Some(sample) = shopper.step().await else { break };
+                drop(turn);
                 let has_failed = sample.error.is_some();
                 self.record(sample);
                 sleep(THINK_TIME_MAX.mul_f64(rand::random())).await;

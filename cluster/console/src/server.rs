@@ -1,4 +1,4 @@
-//! HTTP: the page, a stream of server-sent events, and one route for actions.
+//! HTTP: the page, a stream of server-sent events, and a route each for actions and for pictures.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::actions::{Action, Actions};
+use crate::actions::{Action, Actions, Picture};
 use crate::assets;
 use crate::board::{Board, Cursor};
 
@@ -40,9 +40,11 @@ const HEADERS: [(&str, &str); 4] = [
 ];
 
 pub async fn serve(mut listener: TcpListener, guard: Guard, board: Arc<Board>, actions: Option<Actions>) {
+    let actions = actions.map(Arc::new);
     let router = Router::new()
         .route("/api/stream", get(stream).with_state(board))
-        .route("/api/actions", post(act).with_state(actions.map(Arc::new)))
+        .route("/api/actions", post(act).with_state(actions.clone()))
+        .route("/api/pictures", post(draw).with_state(actions))
         .fallback_service(get(assets::serve))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn_with_state(Arc::new(guard), protect));
@@ -80,12 +82,24 @@ async fn stream(State(board): State<Arc<Board>>) -> Response {
 }
 
 async fn act(State(actions): State<Option<Arc<Actions>>>, Json(action): Json<Action>) -> Response {
+    perform(actions, async |actions| actions.run(action).await.map(|()| StatusCode::NO_CONTENT)).await
+}
+
+async fn draw(State(actions): State<Option<Arc<Actions>>>, Json(picture): Json<Picture>) -> Response {
+    perform(actions, async |actions| actions.draw(picture).await.map(|it| assets::svg(&it))).await
+}
+
+async fn perform<F, T>(actions: Option<Arc<Actions>>, work: impl FnOnce(Arc<Actions>) -> F) -> Response
+where
+    F: Future<Output = anyhow::Result<T>> + Send + 'static,
+    T: IntoResponse + Send + 'static,
+{
     let Some(actions) = actions else {
         return (StatusCode::FORBIDDEN, "this console is read-only").into_response();
     };
     // In a task, so that closing the page does not leave a restart half done.
-    match tokio::spawn(async move { actions.run(action).await }).await {
-        Ok(Ok(())) => StatusCode::NO_CONTENT.into_response(),
+    match tokio::spawn(work(actions)).await {
+        Ok(Ok(done)) => done.into_response(),
         Ok(Err(error)) => (StatusCode::CONFLICT, format!("{error:#}")).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }

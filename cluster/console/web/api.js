@@ -12,7 +12,8 @@
  * @typedef {{slot: number, epoch: number, owner: string}} Slot
  * @typedef {{number: number, leader: string, reason: ?string, left_out: string[], first_slot: ?number}} Era
  * @typedef {{cluster: string, mode: "read-only" | "operate" | "demo", topology: ?Topology, slots: Slot[],
- *   customers: ?number, running: ?string, awaited: ?string, eras: {epochs: Era[], terms: Era[]},
+ *   customers: ?number, loss_percent: number, running: ?string, awaited: ?string,
+ *   eras: {epochs: Era[], terms: Era[]},
  *   findings: Partial<Record<string, {passed: boolean, headline: string, detail: string}>>}} View
  * @typedef {{at: number, tone: "fault" | "alarm" | "good" | "info", text: string}} Entry
  * @typedef {{at: number, calls_per_s: number, errors: number, p50_ms: ?number, p99_ms: ?number}} Point
@@ -25,6 +26,8 @@ const RETRY_MS = 500;
 const HISTORY_MAX = 300;
 
 export const token = new URLSearchParams(location.search).get("token");
+const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+const NO_RESPONSE = "the console does not respond";
 
 /**
  * Follows the stream forever. Each frame is passed on with the whole history.
@@ -61,11 +64,28 @@ export function subscribe(onFrame, onStale) {
  * @param {object} action
  */
 export async function send(action) {
-  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
   try {
     const response = await fetch("api/actions", { method: "POST", headers, body: JSON.stringify(action) });
     return response.ok ? null : await response.text();
   } catch {
-    return "the console does not respond";
+    return NO_RESPONSE;
   }
+}
+
+/**
+ * Fetches a diagram, or the reason why there is none. Unlike `fetch`, XMLHttpRequest parses it, which the content
+ * security policy forbids a script to do.
+ * @param {string} url
+ * @param {object} [body]
+ * @returns {Promise<SVGSVGElement | string>}
+ */
+export function fetchDiagram(url, body) {
+  const request = new XMLHttpRequest();
+  request.open(body ? "POST" : "GET", url);
+  for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value);
+  request.send(body && JSON.stringify(body));
+  return new Promise((resolve) => {
+    request.onloadend = () =>
+      resolve(request.responseXML?.querySelector("svg") ?? (request.responseText || NO_RESPONSE));
+  });
 }

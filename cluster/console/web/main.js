@@ -66,6 +66,8 @@ function renderHeader(view, { processes, outages, alarms }) {
   else setHealth("healthy", `✓ Healthy · ${share}`);
   const limit = view.mode === "read-only" ? "Read-only" : "Read-only without the token of the printed URL";
   fill(byId("hint"), `Cluster ${view.cluster} · ${mayAct(view) ? "Click a process to break it" : limit}`);
+  byId("messages-link").hidden = !mayAct(view);
+  byId("messages-link").setAttribute("href", `messages${location.search}`);
   for (const role of ["buyer", "seller"]) {
     const [link, frontend] = [byId(`${role}-link`), up.find((process) => process.role === role)];
     link.hidden = !frontend;
@@ -83,6 +85,9 @@ function renderOutages(view, { processes, outages, alarms }) {
     byId("outages"),
     ...outages.map((it) => html("p", "banner", html("b", "", `✕ ${it.headline}`), it.remedy)),
     ...alarms.map((text) => html("p", "banner", `▲ ${text}`)),
+    ...(view.loss_percent
+      ? [html("p", "banner", `▲ The customer nodes lose ${view.loss_percent} % of their messages.`)]
+      : []),
     ...wipeable.map(({ name }) => html("p", "banner", `In the demo, “Wipe disk” replaces ${name}.`)),
   );
   const roles = outages.map((outage) => outage.role);

@@ -1,6 +1,7 @@
 // Shows one page of the manual. It reads only the Markdown that the manual uses, and builds DOM nodes from it,
 // because the content security policy forbids parsing strings as HTML.
 
+import { fetchDiagram } from "./api.js";
 import { byId, html } from "./dom.js";
 
 /** Fenced code, a heading, or the lines up to the next blank line or fence. */
@@ -14,6 +15,7 @@ const SPAN = /(`[^`]+`|\*\*.+?\*\*|\*[^\s*][^*]*\*|!?\[(?:`[^`]+`|[^\]`])+\]\([^
  * @returns {HTMLElement[]}
  */
 function block(text) {
+  if (text.startsWith("```mermaid")) return [html("figure")];
   if (text.trimStart().startsWith("```")) return [html("pre", "", text.split("\n").slice(1, -1).join("\n"))];
   if (/^#+ /.test(text)) return [heading(text)];
   if (text.startsWith("|")) return [table(text)];
@@ -89,5 +91,8 @@ function link(label, target) {
 const markdown = await (await fetch(`${location.pathname}.md`)).text();
 byId("manual").append(...(markdown.replaceAll("\r", "").match(BLOCK) ?? []).flatMap(block));
 document.title = `${document.querySelector("h1")?.textContent} · Agora manual`;
+for (const [number, figure] of document.querySelectorAll("figure").entries()) {
+  figure.append(await fetchDiagram(`${location.pathname}/${number}`));
+}
 // The browser looked for the anchor before the text was there.
 document.getElementById(location.hash.slice(1))?.scrollIntoView();

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// A program leaves out the commands that it lacks.
 const GROUPS: [(&str, &str); 4] = [
-    ("Run", "demo up status logs console stop init serve bench completions"),
+    ("Run", "demo up status logs console trace stop init serve bench completions"),
     ("Break", "kill pause resume restart chaos"),
     ("Operate", "health backup restore recover audit add-node remove-node replace-node cert rotate-jwt-key"),
     ("Shop", "buyer seller export reset-password disable-account enable-account"),

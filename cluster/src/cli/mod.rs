@@ -19,6 +19,7 @@ mod serve;
 mod status;
 mod table;
 mod target;
+mod trace;
 mod up;
 
 use std::ffi::OsString;
@@ -70,6 +71,8 @@ enum Command {
     Health(status::HealthArgs),
     /// Serve a read-only web console for a running cluster.
     Console(console::ConsoleArgs),
+    /// Record the messages, fsyncs and commits of a running cluster, as text, JSON or a picture.
+    Trace(trace::TraceArgs),
     /// Print the logs of a launcher's processes.
     Logs(logs::LogsArgs),
     /// Crash a process (SIGKILL).
@@ -346,6 +349,7 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Export(args) => books::export(args).await,
         Command::Health(args) => status::health(args).await,
         Command::Console(args) => console::console(args).await,
+        Command::Trace(args) => trace::trace(args).await,
         Command::Logs(args) => logs::logs(args).await,
         Command::Cert(args) => cert::cert(args),
         Command::Stop(StopArgs { name: Some(name), data }) => {

@@ -14,6 +14,8 @@ use agora_net::{Address, CertRole, Credentials, Dialer, PemFiles};
 use agora_process::{ClusterFile, Endpoint, FreePorts, Tls};
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, call};
+use agora_proto::trace::recorder_client::RecorderClient;
+use agora_proto::trace::{FollowRequest, LoseRequest};
 use agora_proto::{common, customer};
 use prost::Message;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
@@ -25,6 +27,7 @@ use tonic::transport::Channel;
 
 use crate::common::*;
 use crate::market::{PASSWORD, PATIENT_PAYMENTS, card, lamp, patient, until_version};
+use crate::trace::Tracing;
 
 /// A cluster file, `small.toml`, at `localhost` with the certificates of `init`.
 struct Site {
@@ -510,4 +513,30 @@ fn emptied_stores_are_refused_and_recovered_without_a_launcher() {
         site.until_healthy();
     }
     site.run("backup shop.bak --config small.toml");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_operator_traces_a_process_or_makes_it_lose_messages() {
+    let site = Site::new(1);
+    let _launcher = Launcher::up(&site.path("small.toml"));
+    let tracer = Tracing::start(site.home.path(), "--config small.toml");
+    let _: BuyerClient = site.sign_up(&site.file.buyer[0], Some(&site.path("tls/ca.pem"))).await.unwrap();
+    let (trace, notes) = tracer.finish();
+    assert!(trace.contains("buyer-1 → customer-1: CreateAccount") && notes.is_empty(), "{trace}{notes}");
+
+    site.run("cert admin --role admin --tls foreign");
+    for (address, role) in [
+        (site.file.buyer[0].address, CertRole::Frontend),
+        (site.file.customer[0].address, CertRole::Customer),
+        (site.file.financial.address, CertRole::Financial),
+    ] {
+        let connect = async |holder| {
+            let channel = site.dialer(holder, role).connect(agora_net::endpoint(Address(address))?).await?;
+            anyhow::Ok(RecorderClient::new(channel))
+        };
+        assert_refused(connect("foreign/admin").await, "UnknownCA");
+        let mut client = connect("tls/buyer-1").await.unwrap();
+        assert_refused(client.follow(FollowRequest::default()).await, "has the role frontend");
+        assert_refused(client.lose(LoseRequest::default()).await, "has the role frontend");
+    }
 }

@@ -26,6 +26,7 @@ pub mod internal {
     pub use crate::network::start::{Callers, Proxies};
     pub use crate::report::document::{Block, Table, to_html, to_markdown, to_text};
     pub use crate::report::panels::{Axis, Mark, Panel, draw};
+    pub use crate::shoppers::checkout::Checkout;
     pub use crate::shoppers::shop::{sign_up, stock, unique_name};
 
     /// Whether this build is fit for measurements. The builds of the demo and of the tests are not.

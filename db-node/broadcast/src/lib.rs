@@ -12,6 +12,8 @@
 //! `cargo run -p agora-broadcast --example kv`.
 
 mod config;
+#[doc(hidden)]
+pub mod describe;
 mod durable;
 mod entry;
 mod history;

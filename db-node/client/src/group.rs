@@ -9,6 +9,8 @@ use agora_proto::SessionPool;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{StatusReply, StatusRequest, call};
 use agora_proto::limits::COMMAND_BYTES;
+use agora_recorder::To;
+use agora_recorder::calls::database_label;
 use agora_telemetry::Span;
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
@@ -256,7 +258,16 @@ impl Group {
             Some(_) => attempts.deadline,
             None => attempts.deadline.min(now + timeout),
         };
-        let mut sent = Arc::clone(&pipeline).send(body, until).await?;
+        let record = |id, body: &call::Body| {
+            if agora_recorder::is_on() {
+                agora_recorder::sent(
+                    id,
+                    Some(To::Process(node.name.clone())),
+                    database_label(self.database, body),
+                );
+            }
+        };
+        let mut sent = Arc::clone(&pipeline).send(body, until, record).await?;
         // Most calls end here, without touching the detector.
         let overdue = now + detector::probe_interval(self.options.attempt_timeout);
         if let Ok(outcome) = timeout_at(until.min(overdue), &mut sent).await {

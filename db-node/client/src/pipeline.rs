@@ -48,15 +48,22 @@ impl Pipeline {
     /// A pipeline and the receiver of its send queue.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Call>) {
         let (calls, to_write) = mpsc::channel(QUEUE);
-        let waiting = Waiting { next_id: 1, replies: 0, by_id: Some(HashMap::default()) };
+        // A trace pairs a call with its receipt by id, so the ids of different streams should differ.
+        let next_id = rand::random_range(1..1 << 48);
+        let waiting = Waiting { next_id, replies: 0, by_id: Some(HashMap::default()) };
         (Pipeline { calls, waiting: Mutex::new(waiting), liveness: Liveness::default() }, to_write)
     }
 
-    /// Queues a call. Cancelling this future sends nothing.
+    /// Queues a call, which `record` sees first. Cancelling this future sends nothing.
     ///
     /// # Errors
     /// The stream is closed, or its queue is still full at `until`.
-    pub(crate) async fn send(self: Arc<Self>, body: call::Body, until: Instant) -> Result<Sent, Failed> {
+    pub(crate) async fn send(
+        self: Arc<Self>,
+        body: call::Body,
+        until: Instant,
+        record: impl FnOnce(u64, &call::Body),
+    ) -> Result<Sent, Failed> {
         let permit = match self.calls.try_reserve() {
             Ok(permit) => permit,
             Err(_) => match Box::pin(timeout_at(until, self.calls.reserve())).await {
@@ -66,6 +73,7 @@ impl Pipeline {
         };
         let (answer, answered) = oneshot::channel();
         let Some(id) = self.register(answer) else { return Err(Failed::NotSent) };
+        record(id, &body);
         permit.send(Call { id, body: Some(body) });
         Ok(Sent { pipeline: self, id, answered })
     }
@@ -95,6 +103,7 @@ impl Pipeline {
 
     /// Passes a reply to its caller, unless the call was cancelled.
     pub(crate) fn complete(&self, reply: Reply) {
+        agora_recorder::calls::answered(reply.id);
         let mut waiting = self.waiting.lock();
         waiting.replies += 1;
         let answer = waiting.by_id.as_mut().and_then(|by_id| by_id.remove(&reply.id));
@@ -219,7 +228,7 @@ mod tests {
     }
 
     async fn send(pipeline: &Arc<Pipeline>) -> Result<Sent, Failed> {
-        Arc::clone(pipeline).send(query(), Instant::now() + Duration::from_secs(1)).await
+        Arc::clone(pipeline).send(query(), Instant::now() + Duration::from_secs(1), |_, _| ()).await
     }
 
     #[tokio::test]
@@ -229,7 +238,7 @@ mod tests {
         let (first, second) = (to_write.recv().await.unwrap(), to_write.recv().await.unwrap());
         pipeline.complete(response(second.id));
         pipeline.complete(response(first.id));
-        assert_eq!((one.await.unwrap(), two.await.unwrap()), (Bytes::from("1"), Bytes::from("2")));
+        assert_eq!([one.await.unwrap(), two.await.unwrap()], [first.id, second.id].map(|id| id.to_string()));
         assert!(pipeline.waiting.lock().by_id.as_ref().unwrap().is_empty());
     }
 

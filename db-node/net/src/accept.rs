@@ -142,6 +142,20 @@ impl Acceptor {
         Some(Accepted { is_grpc, ..self.handshake(tcp, &[]).await? })
     }
 
+    /// The acceptor for this connection to a port that the public shares with operators. No browser offers gRPC alone,
+    /// so a client that does is asked for a certificate. `None` if the client stays silent.
+    #[doc(hidden)]
+    pub async fn for_client(&self, tcp: &TcpStream) -> Option<Acceptor> {
+        let Acceptor::Https { internal, .. } = self else { return Some(self.clone()) };
+        // An operator's hello fits. A longer one, or one in pieces, counts as the public's.
+        let (mut start, mut parser) = (vec![0; 1024], rustls::server::Acceptor::default());
+        let length = timeout(HANDSHAKE_TIMEOUT, tcp.peek(&mut start)).await.ok()?.ok()?;
+        let hello = parser.read_tls(&mut &start[..length]).ok().and_then(|_| parser.accept().ok()?);
+        let is_grpc =
+            hello.is_some_and(|it| it.client_hello().alpn().is_some_and(|offered| offered.eq([GRPC])));
+        Some(if is_grpc { Acceptor::MutualHttps(internal.clone()) } else { self.clone() })
+    }
+
     async fn handshake(&self, tcp: TcpStream, protocols: &[&[u8]]) -> Option<Accepted> {
         let (clients, buffer_bytes) = match self {
             Acceptor::Plain => {

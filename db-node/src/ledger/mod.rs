@@ -12,6 +12,7 @@ pub(crate) mod node;
 mod tests;
 
 pub use handle::{LedgerError, LedgerHandle};
-pub use node::{Diverted, LedgerNode};
+pub use node::LedgerNode;
 
 pub use crate::compat::restore_ledger as restore;
+pub use crate::grpc::Diverted;

@@ -4,26 +4,22 @@ use std::io;
 use std::path::PathBuf;
 
 use agora_ledger::Posting;
-use agora_net::{Accepted, Credentials};
+use agora_net::Credentials;
 use agora_process::internal::ClusterConfig;
 use agora_storage::internal::Repair;
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::handle::LedgerHandle;
 use super::migration;
 use crate::args::Kind;
-use crate::connections::Connection;
+use crate::grpc::{Diverted, Grpc};
 use crate::new_shop::NewShop;
-use crate::node::{Grpc, Node, PREFACE_TIMEOUT};
+use crate::node::Node;
 use crate::probes::Probes;
 use crate::repair::Run;
 use crate::{data, member};
-
-/// A gRPC connection, with the permit that counts it towards the service's limit.
-pub type Diverted = (Accepted, Box<dyn Send>);
 
 /// A started member of the ledger's group.
 pub struct LedgerNode(Node);
@@ -70,11 +66,7 @@ impl LedgerNode {
         connections: UnboundedReceiver<Diverted>,
         http: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, anyhow::Result<()>> {
-        let connection =
-            |(it, permit): Diverted| Ok(Connection::new(it.stream, it.caller, PREFACE_TIMEOUT, permit));
-        // The end of the stream would close the peers' connections before the drain.
-        let incoming = UnboundedReceiverStream::new(connections).map(connection).chain(stream::pending());
-        self.0.serve(Grpc { incoming: incoming.boxed(), accepts_http1: false }, Some(http)).boxed()
+        self.0.serve(Grpc::diverted(connections), Some(http)).boxed()
     }
 }
 

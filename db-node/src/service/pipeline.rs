@@ -4,6 +4,7 @@
 //! and a client that stops reading gets backpressure.
 
 use std::collections::VecDeque;
+use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,6 +20,7 @@ use agora_proto::ledger;
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::shop::Wanted;
 use agora_proto::v1::{customer, product};
+use agora_recorder::calls::{Serving, database_label};
 use agora_telemetry::Span;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
@@ -89,18 +91,19 @@ impl Pipeline {
         }
         for read in 0..READ_BATCH {
             let ended = match calls.poll_next_unpin(cx) {
-                Poll::Ready(Some(Ok(call))) if self.draining.is_some() => {
-                    let stopping = Failure::Unavailable(self.draining.unwrap_or_default().into());
-                    self.ready.push_back(reply(call.id, Err(stopping)));
-                    continue;
-                }
                 Poll::Ready(Some(Ok(call))) => {
+                    let (id, database) = (call.id, self.shared.options.database);
+                    let serving =
+                        Serving::begin(|| Some((Some(id), database_label(database, call.body.as_ref()?))));
                     let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
-                    let id = call.id;
-                    match start_call(&self.shared, self.caller, self.wanted, call, free) {
-                        Ok(Some(call)) => self.in_flight.push(call),
-                        Ok(None) => self.ready.push_back(reply(id, Ok(unknown_call_response()))),
-                        Err(failure) => self.ready.push_back(reply(id, Err(failure))),
+                    let started = match self.draining {
+                        Some(why) => Err(Failure::Unavailable(why.into())),
+                        None => start_call(&self.shared, self.caller, self.wanted, call, free),
+                    };
+                    match started {
+                        Ok(Some(call)) => self.in_flight.push(InFlight { serving, ..call }),
+                        Ok(None) => self.ready.push_back(reply(id, serving, Ok(unknown_call_response()))),
+                        Err(failure) => self.ready.push_back(reply(id, serving, Err(failure))),
                     }
                     continue;
                 }
@@ -128,9 +131,10 @@ impl Stream for Pipeline {
             if let Some(reply) = this.ready.pop_front() {
                 return Poll::Ready(Some(Ok(reply)));
             }
-            if let Poll::Ready(Some((id, measurement, outcome))) = this.in_flight.poll_next_unpin(cx) {
+            if let Poll::Ready(Some((id, serving, measurement, outcome))) = this.in_flight.poll_next_unpin(cx)
+            {
                 this.shared.meter.record(&measurement, &outcome);
-                return Poll::Ready(Some(Ok(reply(id, outcome))));
+                return Poll::Ready(Some(Ok(reply(id, serving, outcome))));
             }
             if this.draining.is_some() && this.in_flight.is_empty() {
                 return Poll::Ready(None);
@@ -154,15 +158,18 @@ struct InFlight {
     /// `Right` is a call that may have to wait.
     answer: Either<Answer, BoxFuture<'static, Result<Bytes, Failure>>>,
     measurement: Measurement,
+    serving: Serving,
     _pass: Option<Pass>,
     _permit: Permit,
 }
 
 impl Future for InFlight {
-    type Output = (u64, Measurement, Result<Bytes, Failure>);
+    type Output = (u64, Serving, Measurement, Result<Bytes, Failure>);
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.answer.poll_unpin(cx).map(|outcome| (self.id, std::mem::take(&mut self.measurement), outcome))
+        self.answer
+            .poll_unpin(cx)
+            .map(|outcome| (self.id, take(&mut self.serving), take(&mut self.measurement), outcome))
     }
 }
 
@@ -217,7 +224,14 @@ fn start_call(
     } else {
         (Either::Right(execute_later(Arc::clone(shared), wanted, bytes).boxed()), None)
     };
-    Ok(Some(InFlight { id: call.id, answer, measurement, _pass: pass, _permit: permit }))
+    Ok(Some(InFlight {
+        id: call.id,
+        answer,
+        measurement,
+        serving: Serving::default(),
+        _pass: pass,
+        _permit: permit,
+    }))
 }
 
 async fn query_later(shared: Arc<Shared>, wanted: Wanted, query: Bytes) -> Result<Bytes, Failure> {
@@ -237,7 +251,15 @@ async fn execute_later(shared: Arc<Shared>, wanted: Wanted, command: Bytes) -> R
     shared.group.execute(command).await
 }
 
-fn reply(id: u64, outcome: Result<Bytes, Failure>) -> Reply {
+fn reply(id: u64, serving: Serving, outcome: Result<Bytes, Failure>) -> Reply {
+    // A failure's text could quote the call.
+    serving.respond(match &outcome {
+        Ok(_) => "done",
+        Err(Failure::Malformed(_)) => "malformed",
+        Err(Failure::Overloaded { .. }) => "overloaded",
+        Err(Failure::Unavailable(_)) => "unavailable",
+        Err(Failure::OutcomeUnknown(_)) => "outcome unknown",
+    });
     let body = match outcome {
         Ok(response) => database::reply::Body::Response(response),
         Err(failure) => database::reply::Body::Failure(to_proto(failure)),

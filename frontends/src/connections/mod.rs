@@ -52,6 +52,14 @@ pub type HttpService = BoxCloneService<Request, Response, Infallible>;
 /// Takes over a gRPC connection, with the permits that count it towards the limits.
 pub type Divert = Arc<dyn Fn(Accepted, Box<dyn Send>) + Send + Sync>;
 
+/// Who may speak gRPC on a port that has no TLS.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum GrpcCallers {
+    Any,
+    /// For a port that faces the public.
+    ThisMachine,
+}
+
 /// A listener with connection limits.
 pub struct Connections {
     listener: TcpListener,
@@ -60,7 +68,7 @@ pub struct Connections {
     timeouts: Timeouts,
     acceptor: Acceptor,
     proxies: Arc<[Network]>,
-    grpc: Option<Divert>,
+    grpc: Option<(Divert, GrpcCallers)>,
 }
 
 /// Timeouts that close a connection.
@@ -105,8 +113,8 @@ impl Connections {
     }
 
     /// Shares the port with a gRPC server.
-    pub fn diverting_grpc(self, divert: Divert) -> Self {
-        Connections { grpc: Some(divert), ..self }
+    pub fn diverting_grpc(self, divert: Divert, callers: GrpcCallers) -> Self {
+        Connections { grpc: Some((divert, callers)), ..self }
     }
 
     /// Serves HTTP until `stop` is cancelled, then finishes the requests in flight.
@@ -144,7 +152,10 @@ impl Connections {
         let open = TaskTracker::new();
         while let Some((connection, address)) = stop.run_until_cancelled(self.accept()).await {
             let (handle, acceptor, stop) = (handle.clone(), self.acceptor.clone(), stop.clone());
-            let grpc = self.grpc.clone();
+            let is_trusted =
+                !matches!(acceptor, Acceptor::Plain) || self.is_local(&connection.stream, address);
+            let grpc = self.grpc.clone().filter(|(_, callers)| is_trusted || *callers == GrpcCallers::Any);
+            let grpc = grpc.map(|(divert, _)| divert);
             open.spawn(
                 async move {
                     let secured = stop.run_until_cancelled(connection.secure(&acceptor, grpc)).await;
@@ -159,6 +170,13 @@ impl Connections {
         drop(self);
         open.close();
         open.wait().await;
+    }
+
+    /// A proxy on this machine speaks for others.
+    fn is_local(&self, stream: &TcpStream, caller: SocketAddr) -> bool {
+        let ip = caller.ip();
+        !self.proxies.iter().any(|network| network.contains(ip))
+            && (ip.to_canonical().is_loopback() || stream.local_addr().is_ok_and(|own| own.ip() == ip))
     }
 
     /// Accepts the next connection from an address within its share.
@@ -226,6 +244,7 @@ impl Connection {
         let (stream, caller) = match grpc {
             None => acceptor.accept(stream).await?,
             Some(divert) => {
+                let acceptor = acceptor.for_client(&stream).await?;
                 let accepted = timeout(timeouts.idle, acceptor.accept_either(stream)).await.ok()??;
                 if accepted.is_grpc {
                     divert(accepted, Box::new(_permits));
@@ -369,6 +388,18 @@ mod tests {
             connection.write_all(b"chunk").await.unwrap();
             assert!(connection.timer.deadline() > before);
         }
+    }
+
+    #[tokio::test]
+    async fn neither_another_machine_nor_a_proxy_counts_as_local() {
+        let (mut connections, address) = listen(5, 60_000 * MS, 60_000 * MS).await;
+        let _client = TcpStream::connect(address).await.unwrap();
+        let (Connection { stream, .. }, caller) = connections.accept().await;
+        assert!(connections.is_local(&stream, caller));
+        assert!(!connections.is_local(&stream, ([192, 0, 2, 1], 1).into()));
+        assert!(
+            !connections.behind(&[serde_json::from_str(r#""127.0.0.1""#).unwrap()]).is_local(&stream, caller)
+        );
     }
 
     #[tokio::test]

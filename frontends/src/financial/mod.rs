@@ -34,7 +34,7 @@ pub(crate) use operations::last_four;
 use probes::Probes;
 pub(crate) use service::{MEMBERS_PATH, Member};
 
-use crate::connections::{Connections, HttpService, Timeouts};
+use crate::connections::{Connections, GrpcCallers, HttpService, Timeouts};
 
 /// Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;
@@ -137,7 +137,10 @@ async fn serve_on(
     let (grpc, diverted) = mpsc::unbounded_channel();
     let connections = Connections::new(server.listener, connections_possible(CONNECTIONS_MAX), TIMEOUTS)
         .secured(server.acceptor)
-        .diverting_grpc(Arc::new(move |accepted, permit| drop(grpc.send((accepted, permit)))));
+        .diverting_grpc(
+            Arc::new(move |accepted, permit| drop(grpc.send((accepted, permit)))),
+            GrpcCallers::Any,
+        );
     let service = HttpService::new(service::router(node.ledger(), decisions, probes.router()));
     node.serve(diverted, async move { connections.serve(service, &stop).await }.boxed()).await
 }

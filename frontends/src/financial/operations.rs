@@ -53,6 +53,14 @@ impl fmt::Debug for AuthorizePayment {
 }
 
 impl Operation {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Operation::Authorize(_) => "AuthorizePayment",
+            Operation::Void { .. } => "VoidPayment",
+            Operation::Refund { .. } => "RefundPayment",
+        }
+    }
+
     /// Parses the body of an envelope. `now` decides whether the card has expired.
     ///
     /// # Errors

@@ -9,6 +9,8 @@ use agora_net::{Caller, CertRole};
 use agora_proto::WITNESS_HEADER;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::shop::{self, Standing, Wanted};
+use agora_recorder::calls::{KEY_HEADER, Serving};
+use agora_recorder::{Class, label};
 use agora_telemetry::{Span, TRACEPARENT};
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::BytesRejection;
@@ -131,7 +133,13 @@ async fn call(
         }
     };
     match soap::read_body(&message).and_then(|body| Operation::read(&body, Month::now())) {
-        Ok(operation) => service.serve(operation, &headers).await.unwrap_or_else(|error| failed(&error)),
+        Ok(operation) => {
+            let key = || headers.get(KEY_HEADER)?.to_str().ok()?.parse().ok();
+            let serving = Serving::begin(|| Some((key(), label(Class::Call, operation.name(), ""))));
+            let response = service.serve(operation, &headers).await.unwrap_or_else(|error| failed(&error));
+            serving.respond(response.status().as_u16());
+            response
+        }
         Err(wrong) => fault(&wrong),
     }
 }

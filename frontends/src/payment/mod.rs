@@ -18,6 +18,7 @@ use agora_process::Role;
 use agora_process::internal::ClusterConfig;
 use agora_proto::shop::{self, Wanted};
 use agora_proto::{Cents, key_hash};
+use agora_recorder::calls;
 use agora_telemetry::{Span, TRACEPARENT};
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
@@ -315,9 +316,13 @@ impl PaymentClient {
         if let Some(parent) = span.traceparent() {
             request = request.header(TRACEPARENT, parent);
         }
-        let response = request
+        let key = calls::calling(operation);
+        let response = key
+            .iter()
+            .fold(request, |request, key| request.header(calls::KEY_HEADER, *key))
             .send()
             .await
+            .inspect(|_| key.into_iter().for_each(calls::answered))
             .inspect_err(|error| span.fail(error))
             .map_err(|error| not_sent_or_unknown(&error))?;
         let status = response.status();

@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
+use agora_recorder::calls::Serving;
+use agora_recorder::{Class, label};
 use agora_telemetry::{Span, TRACEPARENT};
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -50,11 +52,15 @@ pub async fn observe(State(log): State<AccessLog>, request: Request, next: Next)
     let path = request.extensions().get::<MatchedPath>().cloned();
     let route = path.as_ref().map_or("none", MatchedPath::as_str).to_owned();
     let (trace, entry) = (trace(&request, method, &route), log.entry(&request));
+    // The route is a pattern, so it names no account or item.
+    let call = || (None, label(Class::Call, method, format_args!(" {route}")));
+    let serving = Serving::begin(|| route.starts_with("/v1/").then(call));
     let (request_id, trace_id) = (id.to_str().unwrap_or_default(), trace.trace_id());
     let span = tracing::info_span!("request", id = request_id, method, route, trace_id);
     let answer = AssertUnwindSafe(with_deadline(request, next)).catch_unwind().instrument(span.clone());
     let mut response = trace.scope(answer).await.unwrap_or_else(|panic| span.in_scope(|| panicked(panic)));
     let (status, took) = (response.status(), started.elapsed());
+    serving.respond(status.as_u16());
     trace.set("http.response.status_code", i64::from(status.as_u16()));
     if status.is_server_error() {
         trace.fail(&status);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use agora_db_client::Database;
 use agora_db_client::internal::{Customer, last_backup};
+use agora_db_node::internal::serve_recorder;
 use agora_process::internal::{ClusterConfig, bind_server};
 use agora_process::{Role as ProcessRole, run_program, shutdown_signal};
 use agora_proto::common::Role;
@@ -16,9 +17,10 @@ use clap::Parser;
 use futures::FutureExt;
 use futures::future::{OptionFuture, join};
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 
 use crate::app::App;
-use crate::connections::{Connections, HttpService, Timeouts};
+use crate::connections::{Connections, GrpcCallers, HttpService, Timeouts};
 use crate::rest::EventDelivery;
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
@@ -75,8 +77,15 @@ async fn serve(
     };
     let server = server?;
     let app = App::new(role, cluster, server.credentials.as_ref())?;
+    // The connection limit bounds this queue.
+    let (grpc, diverted) = mpsc::unbounded_channel();
+    tokio::spawn(serve_recorder(diverted));
     let connections = Connections::new(server.listener, app.connections_max, TIMEOUTS)
         .secured(server.acceptor)
+        .diverting_grpc(
+            Arc::new(move |accepted, permit| drop(grpc.send((accepted, permit)))),
+            GrpcCallers::ThisMachine,
+        )
         .behind(&cluster.http.trusted_proxies);
     let framed = match &endpoint.tcp {
         Some(address) => Some(connections.also_on(address.listen().await?)),

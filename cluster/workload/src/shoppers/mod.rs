@@ -5,6 +5,7 @@
 
 mod buyer;
 mod call;
+pub(crate) mod checkout;
 mod function;
 mod script;
 mod seller;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agora_group_replica::peer::{Hooks, NodeId};
+use agora_group_replica::peer::{Describe, Hooks, NodeId};
 use agora_proto::raft as pb;
 use bytes::Bytes;
 use prost::Message;
@@ -55,6 +55,10 @@ pub(crate) struct SameGroup {
 impl Hooks for SameGroup {
     fn extension(&self) -> Bytes {
         pb::Handshake { group: self.own.load(Ordering::Relaxed) }.encode_to_vec().into()
+    }
+
+    fn describer(&self) -> Describe {
+        crate::describe::describe
     }
 
     fn is_foreign(&self, extension: &[u8]) -> bool {

@@ -11,7 +11,7 @@
 //! | `requests` | batching and pipelining of writes and reads |
 //! | `network`, `snapshot` | outgoing RPCs; installing a snapshot |
 //! | `view`, `validate` | the current leader and quorums; validation of peer messages |
-//! | `state_machine`, `log`, `rpc` | storage; typed requests over the links |
+//! | `state_machine`, `log`, `describe`, `rpc` | storage; lines for traces; typed requests over the links |
 //! | `wire`, `config`, `types`, `group_id`, `async_runtime` | encodings and definitions |
 //!
 //! Invariants:
@@ -24,6 +24,7 @@
 mod async_runtime;
 mod compat;
 mod config;
+mod describe;
 mod election;
 #[cfg(any(test, fuzzing))]
 mod fuzz;

@@ -10,12 +10,14 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use agora_group_replica::machine::EmptyState;
 use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::runtime;
 use agora_machine::Timestamp;
 use agora_proto::raft as pb;
+use agora_recorder::{Class, label};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -166,6 +168,10 @@ impl StateMachineStore {
         for (entry, responder) in entries {
             let before = commands.len();
             self.progress.applied = Some(entry.log_id);
+            agora_recorder::local(Duration::ZERO, || {
+                let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+                label(Class::Protocol, "Commit", format_args!(" entry {index} of term {term}"))
+            });
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(batch) => {

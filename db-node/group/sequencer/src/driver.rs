@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::applied::Applied;
 use crate::applier::{BACKLOG_BYTES, Job, backlog_bytes};
+use crate::describe;
 use crate::event::Event;
 use crate::inline::{Inline, Poisoned};
 use crate::intake::{Commands, Queries};
@@ -335,6 +336,7 @@ impl Driver {
                     self.write(true).await;
                 }
                 Output::Deliver(delivery) => {
+                    agora_recorder::local(Duration::ZERO, || describe::commit(&delivery));
                     self.sinks.tracker.delivered(&delivery);
                     let responders = self.pending.delivered(&delivery);
                     let left = match &self.sinks.inline {

@@ -2,7 +2,7 @@
 
 use agora_broadcast::MemberId;
 use agora_group_replica::lists::{List, MEMBERS_MAX};
-use agora_group_replica::peer::{Hooks, NodeId};
+use agora_group_replica::peer::{Describe, Hooks, NodeId};
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
 use prost::Message;
@@ -81,6 +81,10 @@ impl Hooks for Members {
 
     fn lists(&self) -> &'static [List] {
         LISTS
+    }
+
+    fn describer(&self) -> Describe {
+        crate::describe::payload
     }
 
     fn is_foreign(&self, extension: &[u8]) -> bool {

@@ -9,7 +9,7 @@
 //! | `persist`, `records`, `restore` | writing, encoding and replaying the WAL |
 //! | `applier`, `reader`, `inline` | threads that apply slots and answer queries; the fast path past them |
 //! | `state_sync`, `maintenance` | periodic fsync of the state; maintenance commands |
-//! | `inbox`, `outbox`, `wire`, `faults` | messages, their encoding, and fault injection |
+//! | `inbox`, `outbox`, `wire`, `describe`, `faults` | messages, their encoding, their lines in traces, and fault injection |
 //! | `handshake`, `address_book` | peer admission; addresses of moved members |
 //! | `resizer`, `membership` | adding and removing members; their names and addresses |
 //! | `donor`, `fetcher` | snapshots for a member that is behind the log |
@@ -24,6 +24,7 @@
 mod address_book;
 mod applied;
 mod applier;
+mod describe;
 mod donor;
 mod driver;
 mod event;

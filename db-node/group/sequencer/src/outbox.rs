@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_broadcast::{Body, Config, MemberId, Message};
-use agora_group_replica::peer::{Lane, Links};
+use agora_group_replica::peer::{Lane, Links, Payload};
 use agora_group_replica::runtime;
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
@@ -28,6 +28,7 @@ enum Route {
 
 pub(crate) struct Outbox {
     pub(crate) links: Links,
+    me: usize,
     /// By member id, for all ids.
     peers: Vec<(Arc<Peer>, Injector)>,
     /// The recipients of a multicast, ascending.
@@ -53,6 +54,7 @@ impl Outbox {
             peers: (0..usize::from(Config::MOST_MEMBERS)).map(peer).collect(),
             members: Vec::new(),
             links,
+            me,
             delayed: Arc::new(Semaphore::new(DELAYED_MAX)),
         }
     }
@@ -61,14 +63,14 @@ impl Outbox {
         // Data goes to a single peer only in answer to a NACK.
         let route =
             if lane(message) == Lane::Bulk { Route::Retransmission } else { Route::Once(Lane::Control) };
-        self.send_frame(to.0.into(), route, &frame(message));
+        self.send_frame(to.0.into(), route, message, &frame(message));
     }
 
     /// Sends to all peers, starting with `first`.
     pub(crate) fn send_all(&mut self, message: &Message, first: MemberId) {
         let (frame, first) = (frame(message), self.members.partition_point(|member| *member < first));
         for index in (first..self.members.len()).chain(0..first) {
-            self.send_frame(self.members[index].0.into(), Route::Once(lane(message)), &frame);
+            self.send_frame(self.members[index].0.into(), Route::Once(lane(message)), message, &frame);
         }
     }
 
@@ -77,12 +79,21 @@ impl Outbox {
         self.peers.iter().map(|(peer, _)| peer.dropped.load(Ordering::Relaxed)).sum()
     }
 
-    fn send_frame(&mut self, member: usize, route: Route, frame: &Bytes) {
-        let Some((peer, injector)) = self.peers.get_mut(member) else { return };
+    fn send_frame(&mut self, member: usize, route: Route, message: &Message, frame: &Bytes) {
+        // A multicast lists this member too.
+        let Some((peer, injector)) = self.peers.get_mut(member).filter(|_| member != self.me) else { return };
+        let lose = || peer.links.dropped(member, Payload::Message(frame), "simulated loss");
+        if agora_recorder::loss::takes(|| matches!(message.body, Body::Sequence { .. })) {
+            return lose();
+        }
         if !injector.is_active() {
             return peer.send(route, frame.clone());
         }
-        for delay in injector.next() {
+        let mut copies = injector.next().peekable();
+        if copies.peek().is_none() {
+            lose();
+        }
+        for delay in copies {
             let Ok(permit) = Arc::clone(&self.delayed).try_acquire_owned() else { return };
             let (peer, frame) = (Arc::clone(peer), frame.clone());
             runtime::spawn(async move {
@@ -104,11 +115,12 @@ impl Peer {
 
     fn retransmit(&self, frame: Bytes) {
         let bytes = u32::try_from(frame.len()).unwrap_or(u32::MAX).min(RETRANSMIT_WINDOW_BYTES);
+        let room = Arc::clone(&self.window).try_acquire_many_owned(bytes);
+        let (Ok(permit), Some(node)) = (room, self.links.node(self.member)) else {
+            return self.links.dropped(self.member, Payload::Message(&frame), "the link is busy or down");
+        };
         let call = pb::Call { body: Some(pb::call::Body::Retransmission(frame)) };
-        if let Ok(permit) = Arc::clone(&self.window).try_acquire_many_owned(bytes)
-            && let Some(node) = self.links.node(self.member)
-            && let Ok(reply) = self.links.call(node, Lane::Bulk, call.encode_to_vec().into())
-        {
+        if let Ok(reply) = self.links.call(node, Lane::Bulk, call.encode_to_vec().into()) {
             runtime::spawn(async move { drop((reply.await, permit)) });
         }
     }

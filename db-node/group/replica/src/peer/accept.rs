@@ -21,6 +21,7 @@ use super::framing::{ECHO, PAYLOAD_BYTES_MAX, PROGRESS, Reassembler, Splitter, V
 use super::links::Links;
 use super::log_throttle::LogThrottle;
 use super::node_id::NodeId;
+use super::tap::{Payload, Tap};
 use crate::runtime;
 
 /// Requests in flight on one stream. Beyond it, the stream is not read.
@@ -120,7 +121,7 @@ impl PeerService {
         let _incoming = self.links.incoming(from.member());
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT));
         let caller = Arc::new(Caller {
-            from,
+            tap: self.links.handshake().tap(from),
             handler: Arc::clone(&self.handler),
             replies: replies.clone(),
             log_throttle: Mutex::default(),
@@ -146,7 +147,9 @@ impl PeerService {
                 // If the queue is full, its replies show progress as well.
                 let _ = replies.try_send(Ok(PROGRESS));
             }
-            match (id, reassembler.push(id, part).map_err(Status::invalid_argument)?) {
+            let whole = reassembler.push(id, part).map_err(Status::invalid_argument)?;
+            whole.iter().filter(|_| id != ECHO).for_each(|payload| caller.tap.received(id, payload));
+            match (id, whole) {
                 (_, None) => {}
                 (0, Some(payload)) => {
                     messages.increment(1);
@@ -180,7 +183,7 @@ impl PeerService {
 
 /// An admitted peer on one stream.
 struct Caller {
-    from: NodeId,
+    tap: Tap,
     handler: Arc<dyn Handler>,
     replies: ReplyQueue,
     log_throttle: Mutex<LogThrottle>,
@@ -188,11 +191,15 @@ struct Caller {
 
 impl Caller {
     async fn respond(self: Arc<Self>, id: u64, payload: Bytes) {
-        let handled = self.handler.request(self.from, payload).await;
+        let kept = agora_recorder::is_on().then(|| payload.clone());
+        let handled = self.handler.request(self.tap.peer, payload).await;
+        if let (Some(request), Ok(reply)) = (&kept, &handled) {
+            self.tap.sent(id, Payload::Reply { request, reply });
+        }
         if let Err(why) = &handled
             && self.log_throttle.lock().allows(why)
         {
-            tracing::warn!(peer = %self.from, why, "a peer's request failed");
+            tracing::warn!(peer = %self.tap.peer, why, "a peer's request failed");
         }
         // If this fails the link is broken, and the peer knows.
         let _ = self

@@ -15,6 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::dial::{Lane, Packets};
 use super::node_id::NodeId;
+use super::tap::{Payload, Tap};
 
 const QUEUE_PACKETS: usize = 4096;
 const QUEUE_BYTES: usize = 32 << 20;
@@ -62,12 +63,14 @@ impl SendQueue {
         (queue, Box::pin(fresh))
     }
 
-    fn push(&self, id: u64, payload: Bytes) -> Result<(), LinkError> {
+    /// `record` runs if there is room, and before the packet can leave.
+    fn push(&self, id: u64, payload: Bytes, record: impl FnOnce(&Bytes)) -> Result<(), LinkError> {
         let bytes = u32::try_from(payload.len()).map_err(|_| LinkError::Down)?;
         let permit = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).map_err(|_| LinkError::Down)?;
-        self.packets
-            .try_send((Packet { id, body: Some(Body::Payload(payload)) }, Instant::now(), permit))
-            .map_err(|_| LinkError::Down)
+        let place = self.packets.try_reserve().map_err(|_| LinkError::Down)?;
+        record(&payload);
+        place.send((Packet { id, body: Some(Body::Payload(payload)) }, Instant::now(), permit));
+        Ok(())
     }
 }
 
@@ -82,6 +85,7 @@ struct InFlight {
 /// Dropping it fails the requests in flight.
 pub(super) struct Connection {
     pub(super) peer: NodeId,
+    tap: Tap,
     control: SendQueue,
     bulk: SendQueue,
     in_flight: Arc<Mutex<InFlight>>,
@@ -103,8 +107,8 @@ impl Drop for Registration {
 }
 
 impl Connection {
-    pub(super) fn new(peer: NodeId, control: SendQueue, bulk: SendQueue) -> Connection {
-        Connection { peer, control, bulk, in_flight: Arc::default() }
+    pub(super) fn new(tap: Tap, control: SendQueue, bulk: SendQueue) -> Connection {
+        Connection { peer: tap.peer, tap, control, bulk, in_flight: Arc::default() }
     }
 
     fn queue(&self, lane: Lane) -> &SendQueue {
@@ -112,7 +116,7 @@ impl Connection {
     }
 
     pub(super) fn post(&self, lane: Lane, payload: Bytes) -> Result<(), LinkError> {
-        self.queue(lane).push(0, payload)
+        self.queue(lane).push(0, payload, |payload| self.tap.sent(0, Payload::Message(payload)))
     }
 
     pub(super) fn call(
@@ -124,7 +128,7 @@ impl Connection {
         let mut in_flight = self.in_flight.lock();
         in_flight.last_id += 1;
         let id = in_flight.last_id;
-        self.queue(lane).push(id, payload)?;
+        self.queue(lane).push(id, payload, |payload| self.tap.sent(id, Payload::Request(payload, lane)))?;
         in_flight.by_id.insert(id, reply);
         let registration = Registration(Arc::clone(&self.in_flight), id);
         Ok(async move {
@@ -134,6 +138,9 @@ impl Connection {
     }
 
     pub(super) fn complete(&self, id: u64, reply: Replied) {
+        if let Ok(reply) = &reply {
+            self.tap.received(id, reply);
+        }
         if let Some(caller) = self.in_flight.lock().by_id.remove(&id) {
             // The caller may just have given up.
             let _ = caller.send(reply);
@@ -148,7 +155,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_does_not_wait_behind_stale_messages() {
         let (queue, mut packets) = SendQueue::new();
-        [0, 0, 7].into_iter().for_each(|id| queue.push(id, Bytes::new()).unwrap());
+        [0, 0, 7].into_iter().for_each(|id| queue.push(id, Bytes::new(), |_| ()).unwrap());
         tokio::time::advance(MESSAGE_TTL).await;
         assert_eq!(packets.next().await.unwrap().id, 7);
     }
@@ -157,7 +164,7 @@ mod tests {
     async fn a_queue_is_bounded_in_packets_and_in_bytes() {
         for (bytes, fit) in [(1, QUEUE_PACKETS), (QUEUE_BYTES / 4, 4)] {
             let ((queue, mut packets), payload) = (SendQueue::new(), Bytes::from(vec![0; bytes]));
-            let fill = || (0..).take_while(|_| queue.push(0, payload.clone()).is_ok()).count();
+            let fill = || (0..).take_while(|_| queue.push(0, payload.clone(), |_| ()).is_ok()).count();
             assert_eq!(fill(), fit);
             packets.next().await;
             assert_eq!(fill(), 1);
@@ -167,7 +174,8 @@ mod tests {
     #[tokio::test]
     async fn replies_are_matched_by_id_and_a_closed_connection_fails_the_rest() {
         let ((control, _control), (bulk, _bulk)) = (SendQueue::new(), SendQueue::new());
-        let connection = Connection::new(NodeId::default(), control, bulk);
+        let tap = Tap { me: NodeId::default(), peer: NodeId::default(), describe: |_| None };
+        let connection = Connection::new(tap, control, bulk);
         let [first, second] =
             [Lane::Bulk, Lane::Control].map(|lane| connection.call(lane, Bytes::new()).unwrap());
         connection.complete(2, Ok("two".into()));

@@ -6,6 +6,7 @@ use prost::Message;
 
 use super::node_id::NodeId;
 use super::notes::{self, Note, Notes};
+use super::tap::{Describe, Tap};
 use crate::lists::{List, MEMBERS_MAX, check_lists};
 use crate::{machine_version, runtime};
 
@@ -27,6 +28,10 @@ pub trait Hooks: Send + Sync {
     fn admit(&self, peer: NodeId, extension: Bytes) -> Result<(), String>;
     /// A hint that a connection with this member broke, or could not be made.
     fn disconnected(&self, _member: usize) {}
+    /// How traces show the protocol's payloads.
+    fn describer(&self) -> Describe {
+        |_| None
+    }
 }
 
 /// Which end of a stream the peer is.
@@ -48,6 +53,10 @@ pub struct Handshake {
 }
 
 impl Handshake {
+    pub(super) fn tap(&self, peer: NodeId) -> Tap {
+        Tap { me: self.me, peer, describe: self.hooks.describer() }
+    }
+
     pub(super) fn hello(&self, to: usize) -> Hello {
         Hello {
             cluster: self.cluster.clone(),

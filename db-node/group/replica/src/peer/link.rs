@@ -182,7 +182,8 @@ impl Link {
         let _connected = Connected(self);
         {
             let mut state = self.state.lock();
-            state.connection = Some(Connection::new(control.peer, control.queue, bulk.queue));
+            state.connection =
+                Some(Connection::new(self.local.handshake.tap(control.peer), control.queue, bulk.queue));
             (state.last_peer, state.closed, state.down_since) = (Some(control.peer), None, None);
         }
         tracing::info!(peer = self.member, address = %self.address, "connected to a peer");

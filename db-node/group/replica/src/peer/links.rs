@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agora_identity::Generation;
 use agora_net::HostPort;
+use agora_recorder::is_on;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ use super::handshake::Handshake;
 use super::link::{CONNECT_OVERDUE, Closed, Link, LinkState, Local, NO_ANSWER};
 use super::node_id::NodeId;
 use super::notes::{Fitness, Note, Notes};
+use super::tap::{self, Payload};
 use super::timing::{RttSamples, Timers, Timing};
 use crate::runtime;
 
@@ -132,7 +134,17 @@ impl Links {
 
     /// Queues a one-way message. `None` if the member is not connected; an error if its queue is full.
     pub fn post(&self, member: usize, lane: Lane, payload: Bytes) -> Option<Result<(), LinkError>> {
-        self.send(member, |connection| Some(connection.post(lane, payload)))
+        let kept = is_on().then(|| payload.clone());
+        let posted = self.send(member, |connection| Some(connection.post(lane, payload)));
+        if let Some(payload) = kept.filter(|_| posted != Some(Ok(()))) {
+            self.dropped(member, Payload::Message(&payload), why_unsent(&posted));
+        }
+        posted
+    }
+
+    /// Tells the recorder of a payload that is not sent.
+    pub fn dropped(&self, member: usize, payload: Payload<'_>, why: &str) {
+        tap::dropped(self.handshake().hooks.describer(), member, payload, why);
     }
 
     /// Queues a request at once, so that requests on a lane arrive in the order of these calls. The reply has no timeout.
@@ -142,9 +154,13 @@ impl Links {
         lane: Lane,
         payload: Bytes,
     ) -> Result<impl Future<Output = Result<Bytes, LinkError>> + use<>, LinkError> {
+        let kept = is_on().then(|| payload.clone());
         let called = self.send(node.member(), |connection| {
             (connection.peer == node).then(|| connection.call(lane, payload))
         });
+        if let Some(payload) = kept.filter(|_| !matches!(called, Some(Ok(_)))) {
+            self.dropped(node.member(), Payload::Request(&payload, lane), why_unsent(&called));
+        }
         called.unwrap_or(Err(LinkError::Down))
     }
 
@@ -237,4 +253,8 @@ impl Links {
     pub fn clocks_ms(&self, members: &[usize]) -> impl Iterator<Item = u64> {
         members.iter().filter_map(|member| self.of(*member, |link| link.clock?.now_ms()))
     }
+}
+
+fn why_unsent<T>(attempt: &Option<T>) -> &'static str {
+    if attempt.is_some() { "the queue is full" } else { "the link is down" }
 }

@@ -1,4 +1,4 @@
-//! The transport between members, under both protocols. It never looks into a payload. See `docs/transport.md`.
+//! The transport between members, under both protocols. It never decodes a payload. See `docs/transport.md`.
 //!
 //! Imports point down this table.
 //!
@@ -11,6 +11,7 @@
 //! | `connection` | send queues, and the requests in flight |
 //! | `dial`, `handshake` | opens a stream; decides who is admitted |
 //! | `notes`, `lineage` | what members say about themselves; detection of an old copy of a directory |
+//! | `tap` | tells the recorder of each payload, while somebody traces |
 //! | `framing` | fragments and their acknowledgements |
 //! | `timing`, `clock` | timers from measured round trips; the peers' clocks |
 
@@ -29,6 +30,7 @@ mod log_throttle;
 mod node_id;
 mod notes;
 mod stream;
+mod tap;
 mod timing;
 mod watchdog;
 
@@ -41,6 +43,7 @@ pub use links::{Heard, Links};
 pub use log_throttle::LogThrottle;
 pub use node_id::NodeId;
 pub use notes::{Fitness, Notes};
+pub use tap::{Describe, Payload};
 pub use timing::{Pacing, Timers, Timing};
 
 /// How a member talks to its peers.

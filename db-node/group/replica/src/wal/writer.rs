@@ -3,8 +3,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use agora_recorder::{Class, Label, label};
 use agora_storage::{LogBatch, StorageError};
 
 use super::batch::{Batch, Outcome, Queue, Write};
@@ -14,6 +15,8 @@ use crate::runtime::Thread;
 
 /// After this long without a write, the log records that its end is durable. Doing so after each fsync would slow every write.
 const IDLE: Duration = Duration::from_millis(100);
+/// Metadata that no step of either protocol waits for.
+const BOOKKEEPING: [&str; 4] = ["lineage", "committed", "base", "purged-log-id"];
 
 /// Callers bound their writes in flight. Dropping it blocks until the queue is written.
 pub struct Writer {
@@ -68,8 +71,29 @@ fn run(log: &dyn LogDisk, health: &DiskHealth, queued: &Receiver<Box<dyn Write>>
 
 /// A panic becomes an error, or the callers would wait forever.
 fn write_and_sync(log: &dyn LogDisk, batch: LogBatch) -> Outcome {
+    let traced = agora_recorder::is_on().then(|| (Instant::now(), describe(&batch)));
     let written = catch_unwind(AssertUnwindSafe(|| log.write(batch).and_then(|()| log.sync())));
-    Ok(written.unwrap_or_else(|_| Err(panicked()))?)
+    written.unwrap_or_else(|_| Err(panicked()))?;
+    if let Some((began, label)) = traced {
+        agora_recorder::local(began.elapsed(), || label);
+    }
+    Ok(())
+}
+
+/// Counts the entries, and names the keys of the metadata.
+fn describe(batch: &LogBatch) -> Label {
+    let appended = match batch.append.len() {
+        0 => None,
+        1 => Some("1 log entry".to_owned()),
+        entries => Some(format!("{entries} log entries")),
+    };
+    let keys = batch.meta.iter().map(|(key, _)| *key).filter(|key| !BOOKKEEPING.contains(key));
+    let truncated = batch.truncate_after.map(|_| "a truncation".to_owned());
+    let parts: Vec<String> = truncated.into_iter().chain(appended).chain(keys.map(Into::into)).collect();
+    match parts.is_empty() {
+        true => label(Class::Routine, "Fsync", " of bookkeeping"),
+        false => label(Class::Protocol, "Fsync", format_args!(" of {}", parts.join(", "))),
+    }
 }
 
 fn panicked() -> StorageError {

@@ -1,0 +1,58 @@
+//! The recorder: what this process sends, receives, drops, fsyncs and commits. See `docs/tracing.md`.
+//!
+//! It is for Agora's own crates, and no API: it may change in any release.
+//!
+//! Invariants:
+//!
+//! - While nobody follows, recording costs one branch. So labels are closures, which then never run.
+//! - Recording never waits for a follower. One that falls behind loses records, and is told how many.
+//! - A label holds the protocols' words and numbers, and nothing that a user wrote or that identifies one.
+#![doc(hidden)]
+
+pub mod calls;
+mod followers;
+pub mod loss;
+mod service;
+
+use std::time::Duration;
+
+use agora_proto::message;
+pub use agora_proto::trace::record::To;
+pub use agora_proto::trace::{Class, Label};
+use agora_proto::trace::{Event, Record};
+pub use followers::is_on;
+use followers::publish;
+pub use service::service;
+
+/// A label whose summary is its kind and then these details.
+pub fn label(class: Class, kind: &str, details: impl std::fmt::Display) -> Label {
+    message!(Label { class: class.into(), kind: kind.to_owned(), summary: format!("{kind}{details}") })
+}
+
+/// Call it before the message leaves, or the reply could be recorded first.
+pub fn sent(key: u64, to: Option<To>, label: Label) {
+    publish(message!(Record { event: Event::Sent.into(), key, to, label: Some(label) }));
+}
+
+/// Records a message that its sender describes.
+#[inline]
+pub fn received(key: impl FnOnce() -> u64) {
+    if is_on() {
+        publish(message!(Record { event: Event::Received.into(), key: key() }));
+    }
+}
+
+/// Records a message that never left this process.
+pub fn dropped(to: To, mut label: Label, why: &str) {
+    label.summary = format!("{} (dropped: {why})", label.summary);
+    publish(message!(Record { event: Event::Dropped.into(), to: Some(to), label: Some(label) }));
+}
+
+/// Records something that has just ended in this process.
+#[inline]
+pub fn local(took: Duration, label: impl FnOnce() -> Label) {
+    if is_on() {
+        let took_us = took.as_micros() as u64;
+        publish(message!(Record { event: Event::Local.into(), label: Some(label()), took_us }));
+    }
+}
