@@ -111,7 +111,7 @@ async fn simulated_loss_shows_as_lost_messages_and_nacks() {
         buyer.clear_cart().await.unwrap();
     }
     let steps = lines(&tracer.finish().0);
-    let is_dropped = |line: &&Value| line["summary"].as_str().unwrap().ends_with("(dropped: simulated loss)");
+    let is_dropped = |line: &&Value| line["why_dropped"] == "simulated loss";
     let dropped = Vec::from_iter(steps.iter().filter(is_dropped));
     assert!(!dropped.is_empty() && dropped.iter().all(|line| line["received_us"].is_null()));
     assert!(has(&steps, "customer", "AskEntries") && has(&steps, "customer", "Entries"));

@@ -179,7 +179,9 @@ impl Actions {
             bail!("a scene needs every process: waiting for {awaited}");
         }
         let _paused = load.turn.write().await;
-        Stage { config: &config, launcher: &*self.launcher, board: &self.board, shop }.play(scene).await
+        Stage { config: &config, launcher: &*self.launcher, observer: &*self.observer, shop }
+            .play(scene)
+            .await
     }
 
     async fn scenario(&self, number: u8) -> Result<()> {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
+use agora_proto::database::status_reply::Group;
 use agora_proto::trace::lose_request::What as Loss;
 use agora_recorder::loss::LEASE;
 use agora_trace::{Diagram, Routine, Step, Trace, Tracer, What};
@@ -15,10 +16,9 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::backend::{Launcher, Observer, Signal};
-use crate::board::Board;
+use crate::backend::{Launcher, Observer, Signal, Target};
 
-/// Lets the followers finish earlier writes, and the console notice whose turn it is.
+/// Lets the followers finish earlier writes.
 const SETTLE: Duration = Duration::from_millis(400);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The bank declines some cards, and a turn can pass before the loss is in place.
@@ -65,7 +65,7 @@ pub async fn keep_loss(observer: Arc<dyn Observer>, mut percent: watch::Receiver
 pub struct Stage<'a> {
     pub config: &'a ClusterConfig,
     pub launcher: &'a dyn Launcher,
-    pub board: &'a Board,
+    pub observer: &'a dyn Observer,
     pub shop: &'a Shop,
 }
 
@@ -108,20 +108,27 @@ impl Stage<'_> {
         Ok(canary)
     }
 
-    /// The node that orders the next write.
-    fn orderer(&self, role: Role) -> Result<String> {
-        let topology = self.board.read(|view| view.topology.clone()).unwrap_or_default();
-        let name =
-            if role == Role::Customer { topology.ring.map(|it| it.next_owner) } else { topology.leader };
-        name.context("an election is in progress: try again")
+    /// The node that orders the next write. The board may be a second old, so this asks a node.
+    async fn orderer(&self, role: Role) -> Result<String> {
+        let node =
+            Target::all(self.config).into_iter().find(|it| it.role == role).context("there is no node")?;
+        let name = match self.observer.probe(&node).await.ok().flatten().and_then(|status| status.group) {
+            Some(Group::Broadcast(group)) => group.next_owner,
+            Some(Group::Raft(group)) => group.leader,
+            None => String::new(),
+        };
+        Some(name).filter(|name| !name.is_empty()).context("an election is in progress: try again")
     }
 
     async fn failover(&self, role: Role, title: &str) -> Result<Diagram> {
         let writer = self.writer(role).await?;
         let recording = Tracer::new(self.config, &[role])?.record(Routine::Hidden).await?;
-        let (victim, killed_us) = (self.orderer(role)?, recording.now_us());
+        let (victim, killed_us) = (self.orderer(role).await?, recording.now_us());
         self.launcher.signal(&victim, Signal::Kill).await?;
+        // If the turn has just passed, the first write commits before the epoch changes.
         let written = write(&writer).await;
+        sleep(SETTLE / 4).await;
+        let written = written.and(write(&writer).await);
         sleep(SETTLE / 4).await;
         let mut trace = recording.finish().await;
         self.launcher.signal(&victim, Signal::Restart).await?;
@@ -140,7 +147,8 @@ impl Stage<'_> {
         let tracer = Tracer::new(self.config, &[Role::Customer])?;
         for _ in 0..ATTEMPTS {
             let writer = self.writer(Role::Customer).await?;
-            let (recording, owner) = (tracer.record(Routine::Hidden).await?, self.orderer(Role::Customer)?);
+            let (recording, owner) =
+                (tracer.record(Routine::Hidden).await?, self.orderer(Role::Customer).await?);
             tracer.lose(Some(&owner), Loss::NextSequence(true)).await;
             let written = write(&writer).await;
             sleep(SETTLE).await;

@@ -103,7 +103,7 @@ test("each scene shows its story", async (t) => {
 
   await t.test("a lost message", async () => {
     const lines = await play(page, "A lost message");
-    assertInOrder(lines, /: Sequence.*simulated loss.*lost/, /: AskEntries/, /: Entries/, /: Commit slot/);
+    assertInOrder(lines, /: Sequence.*lost: simulated loss/, /: AskEntries/, /: Entries/, /: Commit slot/);
   });
 
   await t.test("the slider loses messages until it is set back", async () => {

@@ -62,7 +62,11 @@ pub(crate) fn assemble(processes: Vec<Process>, mut tapes: Vec<Tape>) -> Trace {
                 }
                 _ => continue,
             };
-            steps.push(Step { at_us, process, label, what, key, is_waited_for: false });
+            steps.push(Step {
+                key,
+                why_dropped: record.why_dropped,
+                ..Step::new(at_us, process, label, what)
+            });
         }
         steps.extend(faults(&tapes[tape], times[tape].last().copied()));
     }
@@ -167,7 +171,7 @@ fn faults(tape: &Tape, last_record_us: Option<i64>) -> impl Iterator<Item = Step
     });
     gaps.chain(end).map(|(at_us, fault, details)| {
         let label = message!(Label { kind: format!("{fault:?}"), summary: format!("{fault:?}: {details}") });
-        Step { at_us, process: tape.process, label, what: What::Fault(fault), key: 0, is_waited_for: false }
+        Step::new(at_us, tape.process, label, What::Fault(fault))
     })
 }
 

@@ -72,7 +72,7 @@ fn the_chain_follows_the_acknowledgement_that_made_the_quorum() {
     let step = |&(at_us, process, kind, what, _): &(i64, usize, &str, What, bool)| {
         let key = [("Reserve", 7), ("Response", !7)].iter().find(|it| it.0 == kind).map_or(0, |it| it.1);
         let label = agora_proto::message!(Label { kind: kind.into(), class: Class::Call.into() });
-        Step { at_us, process, label, what, key, is_waited_for: false }
+        Step { key, ..Step::new(at_us, process, label, what) }
     };
     let mut trace = Trace { steps: steps.iter().map(step).collect(), ..Trace::default() };
     assert_eq!(trace.focus_on_last_call(), Some(80));

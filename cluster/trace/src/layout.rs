@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::assemble::CLIENT;
+use agora_proto::trace::Class;
+
 use crate::diagram::{Diagram, Item, Shape};
 use crate::kinds::kind;
 use crate::trace::{Step, Trace, What, ms};
@@ -13,12 +14,14 @@ use crate::trace::{Step, Trace, What, ms};
 pub const STEPS_MAX: usize = 2_000;
 
 /// With the times, it fits a screen of 1280 px.
-const LANES_WIDTH: f64 = 1_100.0;
+const LANES_WIDTH: f64 = 1_125.0;
+/// A picture with few rows spreads them over this, which makes its arrows steeper.
+const SCREEN_HEIGHT: f64 = 560.0;
 const LANE_WIDTH_MIN: f64 = 72.0;
-const CHARACTER_WIDTH: f64 = 5.4;
+const CHARACTER_WIDTH: f64 = 6.0;
 /// The copies of a multicast leave within this.
 const MULTICAST_US: i64 = 2_000;
-const LEGEND: &str = "■ fsync   ◆ commit   ✕ lost, or down.   Time runs downwards, and not to scale.";
+const LEGEND: &str = "■ fsync · ◆ commit · ✕ lost, or down · time runs downwards, not to scale";
 
 impl Trace {
     pub fn diagram(&self, title: &str) -> Diagram {
@@ -39,8 +42,7 @@ impl Trace {
                 What::Fault(_) => Shape::Fault,
             };
             let kind = kind(&step.label.kind);
-            // A client's line is otherwise empty, so its label may be longer.
-            let room = if step.process == CLIENT { lane_width.max(130.0) } else { lane_width };
+            let room = if is_call(step) { lane_width.max(2.0 * LANE_WIDTH_MIN) } else { lane_width };
             Item {
                 at: (lane(step.process), starts[index]),
                 shape,
@@ -65,7 +67,7 @@ impl Trace {
             lanes: shown.iter().map(head).collect(),
             lane_width,
             indent: 96.0,
-            row_height: 12.0,
+            row_height: (SCREEN_HEIGHT / times.len() as f64).clamp(17.0, 26.0).floor(),
             rows: times
                 .iter()
                 .enumerate()
@@ -76,12 +78,20 @@ impl Trace {
     }
 }
 
+/// A call has a row to itself, so its label may be wider than a lane.
+fn is_call(step: &Step) -> bool {
+    matches!(step.label.class(), Class::Call | Class::Query)
+}
+
 /// As many whole words as fit, or only the first if a phrase has no room.
 fn shortened(summary: &str, width: f64) -> String {
     let room = ((width - 10.0) / CHARACTER_WIDTH) as usize;
     let Some((end, _)) = summary.char_indices().nth(room) else { return summary.to_owned() };
     match summary[..end].rsplit_once(' ') {
-        Some((words, _)) if room >= 20 => format!("{words} …"),
+        // The acknowledgement in brackets is on most of the broadcast's messages.
+        Some((words, _)) if room >= 20 => {
+            words.split_once(" [").map_or(format!("{words}…"), |(own, _)| own.into())
+        }
         _ => summary.split([' ', ':']).next().unwrap_or_default().to_owned(),
     }
 }
@@ -122,13 +132,20 @@ impl Rows {
                 (starts[index], copies[index]) = (starts[first], true);
                 continue;
             }
-            if row.is_none() || taken[process] == row || receiver.is_some() && Some(starts[index]) == row {
+            let is_taken = match receiver {
+                Some(_) => taken[process] == row || Some(starts[index]) == row,
+                None => taken[process] == row || is_call(step) && taken.contains(&row),
+            };
+            if row.is_none() || is_taken {
                 times.push(at_us);
             }
             let row = times.len() - 1;
             match receiver {
                 Some(_) => (arrivals[index], last[process]) = (row, None),
                 None => (starts[index], last[process], taken[process]) = (row, Some(index), Some(row)),
+            }
+            if receiver.is_none() && is_call(step) {
+                taken.fill(Some(row));
             }
         }
         Rows { times, starts, arrivals, copies }
@@ -154,7 +171,7 @@ mod tests {
             let what = What::Message { to: random.random_range(0..4), received_us };
             let label =
                 agora_proto::message!(Label { summary: "é ".repeat(random.random_range(0..3) * 30) });
-            Step { at_us, process: random.random_range(0..4), label, what, key: 0, is_waited_for: false }
+            Step::new(at_us, random.random_range(0..4), label, what)
         };
         let steps = (0..STEPS_MAX as i64 + 1).map(step).collect();
         let diagram =

@@ -33,6 +33,8 @@ pub struct Step {
     pub(crate) process: usize,
     pub label: Label,
     pub what: What,
+    /// Empty unless its sender dropped it.
+    pub(crate) why_dropped: String,
     pub(crate) key: u64,
     pub(crate) is_waited_for: bool,
 }
@@ -63,6 +65,8 @@ struct Line<'a> {
     summary: &'a str,
     #[serde(flatten)]
     times: Times,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    why_dropped: &'a str,
 }
 
 #[derive(Serialize)]
@@ -77,6 +81,10 @@ pub(crate) fn ms(micros: i64) -> String {
 }
 
 impl Step {
+    pub(crate) fn new(at_us: i64, process: usize, label: Label, what: What) -> Step {
+        Step { at_us, process, label, what, why_dropped: String::new(), key: 0, is_waited_for: false }
+    }
+
     pub fn is_lost(&self) -> bool {
         matches!(self.what, What::Message { received_us: None, .. })
     }
@@ -115,7 +123,11 @@ impl Trace {
         let (from, summary) = (self.name(step), &step.label.summary);
         match step.what {
             What::Message { to, received_us } => {
-                let fate = received_us.map_or("lost".to_owned(), |at| ms(at - step.at_us));
+                let fate = match (received_us, &*step.why_dropped) {
+                    (Some(at_us), _) => ms(at_us - step.at_us),
+                    (None, "") => "lost".to_owned(),
+                    (None, why) => format!("lost: {why}"),
+                };
                 format!("{from} → {}: {summary} ({fate})", self.processes[to].name)
             }
             What::Local { took_us: took_us @ 1.. } => format!("{from}: {summary} ({})", ms(took_us as i64)),
@@ -135,7 +147,7 @@ impl Trace {
     }
 
     pub fn write_json(&self, out: &mut dyn Write) -> io::Result<()> {
-        for step @ Step { at_us, label, .. } in &self.steps {
+        for step @ Step { at_us, label, why_dropped, .. } in &self.steps {
             let (to, times) = match step.what {
                 What::Message { to, received_us } => {
                     (Some(&*self.processes[to].name), Times::Message { sent_us: *at_us, received_us })
@@ -143,7 +155,14 @@ impl Trace {
                 What::Local { took_us } => (None, Times::Event { at_us: *at_us, took_us }),
                 What::Fault(_) => (None, Times::Event { at_us: *at_us, took_us: 0 }),
             };
-            let line = Line { from: self.name(step), to, kind: &label.kind, summary: &label.summary, times };
+            let line = Line {
+                from: self.name(step),
+                to,
+                kind: &label.kind,
+                summary: &label.summary,
+                times,
+                why_dropped,
+            };
             writeln!(out, "{}", serde_json::to_string(&line)?)?;
         }
         Ok(())

@@ -43,9 +43,9 @@ pub fn received(key: impl FnOnce() -> u64) {
 }
 
 /// Records a message that never left this process.
-pub fn dropped(to: To, mut label: Label, why: &str) {
-    label.summary = format!("{} (dropped: {why})", label.summary);
-    publish(message!(Record { event: Event::Dropped.into(), to: Some(to), label: Some(label) }));
+pub fn dropped(to: To, label: Label, why: &str) {
+    let (to, label, why_dropped) = (Some(to), Some(label), why.to_owned());
+    publish(message!(Record { event: Event::Dropped.into(), to, label, why_dropped }));
 }
 
 /// Records something that has just ended in this process.
