@@ -25,9 +25,13 @@ impl Tracing {
         Tracing(child)
     }
 
+    fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.0.id() as i32), signal).unwrap();
+    }
+
     /// Interrupts it, and returns its output and its notes.
     pub fn finish(self) -> (String, String) {
-        kill(Pid::from_raw(self.0.id() as i32), Signal::SIGINT).unwrap();
+        self.signal(Signal::SIGINT);
         let output = self.0.wait_with_output().unwrap();
         assert!(output.status.success(), "{}", text(&output.stderr));
         (text(&output.stdout), text(&output.stderr))
@@ -95,7 +99,11 @@ async fn a_trace_has_a_purchase_and_a_killed_leaders_last_messages_and_nothing_p
     }
     assert!(messages().filter(|line| line["received_us"].is_null()).count() < messages().count() / 2);
 
-    let (_, notes) = Tracing::start(home.path(), "--config small.toml").finish();
+    // `status` asks each frontend's `/readyz`, which reads both databases.
+    let tracer = Tracing::start(home.path(), "--config small.toml");
+    processes(&file.data);
+    let (idle, notes) = tracer.finish();
+    assert!(!idle.contains("GetAccount") && !idle.contains("GetSellerRating"), "{idle}");
     assert!(notes.contains(&format!("warning: {victim} is not traced")), "{notes}");
 }
 
@@ -115,4 +123,42 @@ async fn simulated_loss_shows_as_lost_messages_and_nacks() {
     let dropped = Vec::from_iter(steps.iter().filter(is_dropped));
     assert!(!dropped.is_empty() && dropped.iter().all(|line| line["received_us"].is_null()));
     assert!(has(&steps, "customer", "AskEntries") && has(&steps, "customer", "Entries"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_to_a_frozen_bank_is_lost_in_the_trace() {
+    let home = tempfile::tempdir().unwrap();
+    let file = small_cluster(&home.path().join("data"));
+    let _launcher = Launcher::up(&write(&file, home.path()));
+    let seller: SellerClient = sign_up(&file.seller, "mina").await;
+    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
+    buyer.add_to_cart(seller.register_item(&lamp("lamp", 5)).await.unwrap().item_id, 1).await.unwrap();
+    let tracer = Tracing::start(home.path(), "--format json");
+    done(&["pause", "financial"], &file.data);
+    let url = format!("http://{}/v1/purchases", file.buyer[0].address);
+    let request = reqwest::Client::builder().no_proxy().build().unwrap().post(url);
+    let body = serde_json::json!({ "card": card() });
+    let response = request.bearer_auth(buyer.token().unwrap()).json(&body).send().await.unwrap();
+    assert_eq!(response.status(), 503);
+    let steps = lines(&tracer.finish().0);
+    done(&["resume", "financial"], &file.data);
+    let payment = steps.iter().find(|line| line["kind"] == "AuthorizePayment").unwrap();
+    assert!(payment["to"] == "financial" && payment["received_us"].is_null(), "{payment}");
+    assert!(has(&steps, "financial", "Silent"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_tracer_that_stalls_until_it_is_disconnected_says_so_and_reports_no_crash() {
+    let home = tempfile::tempdir().unwrap();
+    let _launcher = Launcher::up(&write(&small_cluster(&home.path().join("data")), home.path()));
+    let tracer = Tracing::start(home.path(), "--format json");
+    tracer.signal(Signal::SIGSTOP);
+    // The servers' keepalives give up after 30 s.
+    std::thread::sleep(std::time::Duration::from_secs(45));
+    tracer.signal(Signal::SIGCONT);
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    let (json, notes) = tracer.finish();
+    assert!(notes.contains("customer-1 is missing for a while"), "{notes}");
+    assert!(has(&lines(&json), "customer-1", "Unrecorded") && !has(&lines(&json), "", "Down"), "{json}");
 }

@@ -382,8 +382,7 @@ impl Prober {
         self.channel(role, address).map(DatabaseClient::new)
     }
 
-    #[doc(hidden)]
-    pub fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
+    pub(crate) fn channel(&self, role: Role, address: &HostPort) -> Result<Channel, String> {
         let mut nodes = self.nodes.lock();
         if let Some(channel) = nodes.get(&(role, address.clone())) {
             return Ok(channel.clone());

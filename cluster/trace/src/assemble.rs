@@ -4,6 +4,7 @@
 //! its receiver's tape would show a receipt and has none.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 
 use agora_process::Role;
 use agora_proto::message;
@@ -11,10 +12,13 @@ use agora_proto::trace::record::To;
 use agora_proto::trace::{Class, Event, Label, Record};
 
 use crate::tape::{End, Tape};
-use crate::trace::{Fault, Process, Step, Trace, What};
+use crate::trace::{Fault, Process, Step, Trace, What, ms};
 
 /// The slower members' answers to a read round come after the response.
 const READ_ROUND_TAIL_US: i64 = 20_000;
+
+/// Silence begins when the next batch is due.
+const REPORT_DUE_US: i64 = 100_000;
 
 /// A tape, and a record on it.
 type Place = (usize, usize);
@@ -71,7 +75,9 @@ pub(crate) fn assemble(processes: Vec<Process>, mut tapes: Vec<Tape>) -> Trace {
         steps.extend(faults(&tapes[tape], times[tape].last().copied()));
     }
     steps.sort_by_key(|step| step.at_us);
-    let warnings = strangers.iter().map(|name| format!("{name} is not traced: the cluster file lacks it"));
+    let warnings = strangers
+        .iter()
+        .map(|name| format!("{name} is not traced: it was not in the cluster file at the start"));
     Trace { processes, steps, warnings: warnings.collect() }
 }
 
@@ -81,16 +87,16 @@ fn is_received_call(record: &Record) -> bool {
 
 /// The addressee, or else what to call it.
 fn find(processes: &[Process], sender: usize, to: &To) -> Result<usize, String> {
-    let role = processes[sender].role;
-    let (found, name) = match to {
-        To::Process(name) => (processes.iter().position(|it| it.name == *name), name.clone()),
-        To::Member(id) => (
-            processes.iter().position(|it| it.role == role && it.member == Some(*id)),
-            format!("m{id} of the {} group", role.map(|it| it.to_string()).unwrap_or_default()),
-        ),
-        _ => (None, "a process".to_owned()),
+    let (role, id) = match to {
+        To::Process(name) => {
+            return processes.iter().position(|it| it.name == *name).ok_or_else(|| name.clone());
+        }
+        To::Member(id) => (processes[sender].role, *id),
+        To::LedgerMember(id) => (Some(Role::Financial), *id),
+        _ => return Err("a process".into()),
     };
-    found.ok_or(name)
+    let found = processes.iter().position(|it| it.role == role && it.member == Some(id));
+    found.ok_or_else(|| format!("m{id} of the {} group", role.map(|it| it.to_string()).unwrap_or_default()))
 }
 
 /// For each record, the other end of its message.
@@ -161,15 +167,25 @@ fn faults(tape: &Tape, last_record_us: Option<i64>) -> impl Iterator<Item = Step
     let after_records = |at_us: i64| at_us.max(last_record_us.map_or(at_us, |last| last + 1));
     let end = match tape.end {
         End::Open => None,
+        End::CutOff => Some((tape.reported_until_us(), Fault::Unrecorded, "the tracer lost it".to_owned())),
         End::Broken(at_us) => Some((after_records(at_us), Fault::Down, "its connection broke".to_owned())),
-        End::Silent => {
-            Some((after_records(tape.reported_until_us()), Fault::Silent, "its reports stop".into()))
-        }
+        End::Silent => Some((
+            after_records(tape.reported_until_us() + REPORT_DUE_US),
+            Fault::Silent,
+            "its reports stop".into(),
+        )),
     };
     let gaps = (tape.gaps.iter()).map(|(gap, count)| {
         (gap.start + tape.offset_us, Fault::Overflow, format!("{count} records dropped"))
     });
-    gaps.chain(end).map(|(at_us, fault, details)| {
+    let pause = |it: &Range<i64>| {
+        (
+            it.start + tape.offset_us + REPORT_DUE_US,
+            Fault::Silent,
+            format!("its reports stop for {}", ms(it.end - it.start)),
+        )
+    };
+    gaps.chain(tape.pauses.iter().map(pause)).chain(end).map(|(at_us, fault, details)| {
         let label = message!(Label { kind: format!("{fault:?}"), summary: format!("{fault:?}: {details}") });
         Step::new(at_us, tape.process, label, What::Fault(fault))
     })

@@ -93,6 +93,7 @@ fn a_message_is_lost_only_if_its_receipt_would_have_been_recorded() {
         Vec::from_iter(cluster.fates().into_iter().map(|(sent, _)| sent))
     };
     assert_eq!(lost_at(|_| ()), [100, 900_000]);
+    assert!(lost_at(|tape| tape.end = End::CutOff).is_empty());
     assert_eq!(lost_at(|tape| tape.span_us.start = 200), [900_000]);
     assert_eq!(lost_at(|tape| tape.gaps.push((500..600, 3))), [900_000]);
     assert_eq!(lost_at(|tape| (tape.span_us.end, tape.end) = (90, End::Broken(95))), [100]);
@@ -105,7 +106,10 @@ fn a_peer_outside_the_cluster_file_is_reported() {
     cluster.send(1, 9, 100, 7);
     let trace = cluster.trace();
     assert!(trace.steps.is_empty());
-    assert_eq!(trace.warnings, ["m9 of the customer group is not traced: the cluster file lacks it"]);
+    assert_eq!(
+        trace.warnings,
+        ["m9 of the customer group is not traced: it was not in the cluster file at the start"]
+    );
 }
 
 #[test]
@@ -123,4 +127,14 @@ fn a_read_round_stays_only_if_it_serves_a_query_of_the_trace() {
         [(200, CLIENT), (300, 1), (400, 1)]
     );
     assert_eq!(trace.steps[2].what, What::Message { to: CLIENT, received_us: Some(400) });
+}
+
+#[test]
+fn a_long_interval_between_batches_shows_as_silence() {
+    let mut cluster = Cluster::new();
+    for now_us in [1_100_000, 3_100_000, 3_200_000] {
+        cluster.0[0].add(message!(Batch { now_us }), 9_000_000);
+    }
+    let [step] = &cluster.trace().steps[..] else { panic!("one event") };
+    assert_eq!((step.at_us, &*step.label.summary), (1_200_000, "Silent: its reports stop for 2000.00 ms"));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_admin::Prober;
+use agora_admin::Access;
 use agora_admin::internal::describe_status;
 use agora_process::Role;
 use agora_process::internal::ClusterConfig;
@@ -12,7 +12,7 @@ use agora_proto::message;
 use agora_proto::trace::lose_request::What as Loss;
 use agora_proto::trace::recorder_client::RecorderClient;
 use agora_proto::trace::{FollowRequest, LoseRequest};
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -51,11 +51,14 @@ impl Tracer {
     pub const ALL: [Role; 5] = [Role::Buyer, Role::Seller, Role::Customer, Role::Product, Role::Financial];
 
     pub fn new(config: &ClusterConfig, roles: &[Role]) -> anyhow::Result<Tracer> {
-        let (prober, mut recorders) = (Prober::for_cluster(config)?, Vec::new());
+        let (access, mut recorders) = (Access::for_cluster(config)?, Vec::new());
         for &role in roles {
             for (id, endpoint) in config.members(role) {
                 let member = role.is_group().then_some(id as u32);
-                let channel = prober.channel(role, &endpoint.address).map_err(|why| anyhow!(why))?;
+                // Without keepalives, which would make a frozen process look like a dead one.
+                let channel = access
+                    .dialer(role)
+                    .connect_lazy(&endpoint.address.endpoint()?.connect_timeout(CALL_TIMEOUT));
                 let process = Process { name: endpoint.name.clone(), role: Some(role), member };
                 recorders.push((process, RecorderClient::new(channel)));
             }
@@ -86,7 +89,11 @@ impl Tracer {
         }
         let recording = Recording { processes, routine, from_us: shared.now_us(), shared, tasks };
         if recording.shared.state.lock().tapes.is_empty() {
-            bail!("no process can be traced. {}", recording.warnings().first().map_or("", String::as_str));
+            let state = recording.shared.state.lock();
+            let why = state.failures.values().flatten().next().map_or("", String::as_str);
+            bail!(
+                "no process can be traced ({why}). Does the cluster run, and with this file's TLS settings?"
+            );
         }
         Ok(recording)
     }
@@ -125,6 +132,9 @@ async fn follow(process: usize, mut client: RecorderClient<Channel>, routine: Ro
                 let tape = {
                     let mut state = shared.state.lock();
                     state.failures.entry(process).or_default();
+                    let earlier =
+                        state.tapes.iter_mut().filter(|it| (it.process, it.run) == (process, greeting.run));
+                    earlier.for_each(|tape| tape.end = End::CutOff);
                     state.tapes.push(Tape::new(process, &greeting, shared.now_us()));
                     state.tapes.len() - 1
                 };
@@ -177,6 +187,8 @@ impl Recording {
     /// The trace up to now.
     pub async fn finish(mut self) -> Trace {
         let end_us = self.shared.now_us();
+        // Also gives a broken connection time to come back, which tells it from a crash.
+        sleep(Duration::from_micros(GRACE_US as u64)).await;
         self.await_reports(end_us + GRACE_US).await;
         self.tasks.shutdown().await;
         let mut warnings = self.warnings();
@@ -226,6 +238,11 @@ impl Recording {
             let tapes = || state.tapes.iter().filter(|tape| tape.process == process);
             let when = if tapes().next().is_some() { "was not traced at first" } else { "is not traced" };
             warnings.extend(failure.iter().map(|why| format!("{name} {when}: {why}")));
+            if tapes().any(|tape| tape.end == End::CutOff) {
+                warnings.push(format!(
+                    "{name} is missing for a while: the tracer stalled, or lost its connection"
+                ));
+            }
             let dropped: u64 = tapes().flat_map(|tape| &tape.gaps).map(|(_, count)| count).sum();
             if dropped > 0 {
                 warnings

@@ -49,7 +49,7 @@ const KINDS: &[Row] = &[
     ("Heartbeat", Other, "transport#timers", "It shows that the sender is alive, and carries its progress, which reveals lost messages."),
     ("Forward", Submit, "raft#a-write", "Only the leader appends to the log, so a follower passes its commands on."),
     ("ForwardReply", Commit, "raft#a-write", "The leader returns the responses to the forwarded commands."),
-    ("Append", Propose, "raft#a-write", "The leader sends a follower new entries, or just the commit index. Followers that the quorum does not need get theirs later."),
+    ("Append", Propose, "raft#a-write", "The leader sends a follower new entries, or just the commit index; the reply to that counts as a heartbeat. Followers that the quorum does not need get theirs later."),
     ("AppendReply", Acknowledge, "raft#a-write", "The follower has the entries on disk, unless its log does not match. A majority of such replies commits them."),
     ("ReadIndex", Propose, "raft#a-read", "Before it reads, a follower asks the leader how far the log is committed."),
     ("ReadIndexReply", Acknowledge, "raft#a-read", "The reader must apply the log up to this entry before it answers."),
@@ -62,7 +62,7 @@ const KINDS: &[Row] = &[
     ("TransferLeader", Other, "raft#elections", "A leader that is about to stop asks a follower to campaign at once."),
     ("Snapshot FetchChunk", Other, "storage#snapshots", "The log that this member lacks is purged, so it copies the whole state."),
     ("ChangeSeat", Other, "raft#membership", "A request to add or remove a member goes to the node that can order it."),
-    ("Fsync", Store, "guarantees", "Nothing is acknowledged, promised or voted for before it is on disk, so a crash can’t take it back."),
+    ("Fsync", Store, "guarantees", "Nothing is acknowledged, promised or voted for before it is on disk, so a crash can’t take it back. A Raft node stores its vote again when that has won."),
     ("Commit", Commit, "guarantees", "This node knows that a majority has stored the entry, so it applies it to its state machine."),
     ("BeginPurchase BeginOrder Checkout", Call, "purchase-saga#steps", "Step 1 of the saga checks and freezes the cart. From here on, any frontend can finish the purchase."),
     ("Reserve", Call, "purchase-saga#steps", "Step 2 of the saga holds the stock, and fixes the prices."),
@@ -74,6 +74,7 @@ const KINDS: &[Row] = &[
     ("Response", Respond, "guarantees", "A write is answered only once it is committed, and a read only once a majority has confirmed that it is current."),
     ("Down", Other, "transport#timers", "The process has exited or was killed. Its connections close, so its peers suspect it at once."),
     ("Silent", Other, "transport#timers", "The process is frozen or cut off. Its connections stay open, so its peers need a timeout to notice."),
+    ("Unrecorded", Other, "tracing#limits", "The process ran on, but the tracer stalled or was cut off from it."),
     ("Overflow", Other, "tracing#limits", "The recorder never slows a node down. It drops records instead."),
 ];
 

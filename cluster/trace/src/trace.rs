@@ -53,6 +53,7 @@ pub enum What {
 pub enum Fault {
     Down,
     Silent,
+    Unrecorded,
     Overflow,
 }
 

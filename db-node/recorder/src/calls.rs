@@ -5,11 +5,12 @@
 use std::fmt::Display;
 
 use agora_proto::database::call;
-use agora_proto::internal::call_name;
+use agora_proto::internal::{CallMessage, call_name};
 use agora_proto::message;
 use agora_proto::trace::{Event, Record};
+use agora_proto::v1::{customer, product};
 
-use crate::{Class, Label, is_on, label, publish, received, sent};
+use crate::{Class, Label, To, is_on, label, publish, received, sent};
 
 /// The HTTP header that carries a SOAP call's key, while its sender is traced.
 pub const KEY_HEADER: &str = "agora-call";
@@ -29,17 +30,30 @@ const POLLS: [&str; 7] = [
 pub fn database_label(database: &str, call: &call::Body) -> Label {
     let name = call_name(database, call).unwrap_or("Call");
     let class = match call {
-        _ if POLLS.contains(&name) => Class::Routine,
+        call::Body::Query(query) if POLLS.contains(&name) || is_probe(name, query) => Class::Routine,
         call::Body::Query(_) => Class::Query,
         call::Body::Command(_) => Class::Call,
     };
     label(class, name, "")
 }
 
+/// A frontend's `/readyz` asks each database about a user who can't exist.
+fn is_probe(name: &str, query: &[u8]) -> bool {
+    match name {
+        "GetAccount" => customer::Query::decode_call(query).is_ok_and(
+            |it| matches!(it.body, Some(customer::query::Body::GetAccount(it)) if it.user_id == 0),
+        ),
+        "GetSellerRating" => product::Query::decode_call(query).is_ok_and(
+            |it| matches!(it.body, Some(product::query::Body::GetSellerRating(it)) if it.seller_id == 0),
+        ),
+        _ => false,
+    }
+}
+
 /// Records a call that has no id of its own. Returns its key, if anybody follows.
 #[inline]
-pub fn calling(name: &str) -> Option<u64> {
-    is_on().then(rand::random).inspect(|key| sent(*key, None, label(Class::Call, name, "")))
+pub fn calling(name: &str, to: impl FnOnce() -> Option<To>) -> Option<u64> {
+    is_on().then(rand::random).inspect(|key| sent(*key, to(), label(Class::Call, name, "")))
 }
 
 /// Records the receipt of a call's response.

@@ -20,6 +20,7 @@ const QUIET_MAX: Duration = Duration::from_millis(90);
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
 static BUFFERS: Mutex<Vec<Buffer>> = Mutex::new(Vec::new());
+static RUN: LazyLock<u64> = LazyLock::new(rand::random);
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 struct Buffer {
@@ -85,7 +86,7 @@ impl Follower {
 
     /// An empty batch with the time.
     pub(crate) fn greeting() -> Batch {
-        message!(Batch { now_us: now_us() })
+        message!(Batch { now_us: now_us(), run: *RUN })
     }
 
     pub(crate) async fn next(&self) -> Batch {

@@ -19,6 +19,9 @@ static REQUEST: Mutex<Option<(What, Instant)>> = Mutex::new(None);
 
 pub(crate) fn request(what: Option<What>) {
     let mut request = REQUEST.lock();
+    if what.is_some() && what != request.map(|(what, _)| what) {
+        tracing::warn!(?what, "dropping messages to peers on request, for as long as that is renewed");
+    }
     *request = what.map(|what| (what, Instant::now() + LEASE));
     IS_REQUESTED.store(request.is_some(), Ordering::Relaxed);
 }

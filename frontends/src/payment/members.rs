@@ -61,6 +61,11 @@ impl Members {
         }
     }
 
+    /// `None` for a member that the cluster file lacks.
+    pub(super) fn id_of(&self, url: &str) -> Option<u32> {
+        u32::try_from(*self.listed.iter().find(|(_, listed)| *listed == url)?.0).ok()
+    }
+
     pub(super) fn record_latency(&self, sample: Duration) {
         let mut latency = self.latency.lock();
         *latency = (*latency * (SMOOTHING - 1) + sample) / SMOOTHING;

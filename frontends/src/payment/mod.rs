@@ -18,7 +18,7 @@ use agora_process::Role;
 use agora_process::internal::ClusterConfig;
 use agora_proto::shop::{self, Wanted};
 use agora_proto::{Cents, key_hash};
-use agora_recorder::calls;
+use agora_recorder::{To, calls};
 use agora_telemetry::{Span, TRACEPARENT};
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
@@ -308,6 +308,7 @@ impl PaymentClient {
         parameters: &[(&str, &str)],
     ) -> Result<Element, PaymentError> {
         let span = Span::client(|| operation.to_owned());
+        let key = calls::calling(operation, || self.members.id_of(&url).map(To::LedgerMember));
         let mut request = self
             .request(Method::POST, url)?
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
@@ -316,7 +317,6 @@ impl PaymentClient {
         if let Some(parent) = span.traceparent() {
             request = request.header(TRACEPARENT, parent);
         }
-        let key = calls::calling(operation);
         let response = key
             .iter()
             .fold(request, |request, key| request.header(calls::KEY_HEADER, *key))

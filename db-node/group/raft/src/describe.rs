@@ -34,12 +34,9 @@ fn request(request: &Request, lane: Lane) -> Label {
                 None if lane == Lane::Control => (Routine, "heartbeat".to_owned()),
                 entries => (Protocol, entries.unwrap_or_else(|| "no entries".to_owned())),
             };
-            let committed = append.leader_commit.unwrap_or_default().index;
-            label(
-                class,
-                "Append",
-                format_args!(" {what} in term {}, commit index {committed}", term(append.vote)),
-            )
+            let committed =
+                append.leader_commit.map(|it| format!(", commit index {}", it.index)).unwrap_or_default();
+            label(class, "Append", format_args!(" {what} in term {}{committed}", term(append.vote)))
         }
         Request::PreVote(it) => label(Protocol, "PreVote", campaign(it)),
         Request::Vote(it) => label(Protocol, "Vote", campaign(it)),
