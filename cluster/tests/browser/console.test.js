@@ -109,8 +109,11 @@ test("each panel links to the manual, and every link from there on resolves", as
   const page = await openPage(t, browser, demo.url);
   await healthy(page);
   assert.equal(await page.locator("main h2:not(:has(a)), .card:not(:has(h2))").count(), 0);
+  assert.equal(await page.$eval("#messages-link", (a) => a.href), demo.url.replace("/?", "/messages?"));
   const ownLinks = () =>
-    page.$$eval("a", (all) => all.filter((a) => a.origin === location.origin).map((a) => a.href));
+    page.$$eval("a:not(#messages-link)", (all) =>
+      all.filter((a) => a.origin === location.origin).map((a) => a.href),
+    );
   // A set's iterator also visits the links that are added on the way.
   const links = new Set(await ownLinks());
   const anchors = new Map();
