@@ -2,7 +2,7 @@
 """Measures checkouts per second on Agora and on PostgreSQL, in alternating runs, and prints the ratio.
 
 Each run has a new cluster on loopback, and one generator calls both shops through HTTP. PostgreSQL has a
-primary, four standbys and quorum commit, behind four minimal frontends.
+primary, standbys and quorum commit, behind four minimal frontends.
 """
 
 import argparse
@@ -21,6 +21,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from statistics import median
 from urllib.parse import urlsplit
@@ -28,7 +29,6 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 HERE = Path(__file__).resolve().parent
 TOOLS = ("initdb", "pg_basebackup", "pg_ctl", "postgres", "psql")
-STANDBYS = 4
 FRONTENDS = 4
 ITEMS = 32
 ITEM = {"category": 1, "keywords": [], "condition": "new", "price": "1.00", "quantity": 10**9}
@@ -51,7 +51,7 @@ def free_port() -> int:
 
 
 class Postgres:
-    def __init__(self, programs: Path, cleanup: ExitStack) -> None:
+    def __init__(self, programs: Path, standbys: int, cleanup: ExitStack) -> None:
         self.programs, self.cleanup = programs, cleanup
         self.work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
         if USER:
@@ -65,15 +65,15 @@ class Postgres:
             "listen_addresses = '127.0.0.1'\n"
             "unix_socket_directories = ''\n"
             "max_connections = 200\n"
-            f"synchronous_standby_names = 'ANY {STANDBYS // 2} (*)'\n"
+            f"synchronous_standby_names = 'ANY {standbys // 2} (*)'\n"
         )
         self.start("primary", port)
-        for name in (f"standby-{n}" for n in range(STANDBYS)):
+        for name in (f"standby-{n}" for n in range(standbys)):
             self.run("pg_basebackup", "--write-recovery-conf", "--checkpoint=fast", "--pgdata", name)
             self.start(name, free_port())
         deadline = time.monotonic() + READY_TIMEOUT_S
         while (
-            int(self.sql("select count(*) from pg_stat_replication where sync_state = 'quorum'")) < STANDBYS
+            int(self.sql("select count(*) from pg_stat_replication where sync_state = 'quorum'")) < standbys
         ):
             if time.monotonic() > deadline:
                 sys.exit(f"the standbys did not connect within {READY_TIMEOUT_S} s")
@@ -117,7 +117,7 @@ def spawn(command: list[str], cleanup: ExitStack, env: dict[str, str] | None = N
 
 
 def start_postgres(options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
-    postgres = Postgres(options.postgres, cleanup)
+    postgres = Postgres(options.postgres, options.members - 1, cleanup)
     ports, frontends = [], []
     for _ in range(FRONTENDS):
         ports.append(free_port())
@@ -139,13 +139,21 @@ def sign_up(url: str, role: str, name: str) -> str:
     return post(url, "/sessions", account)["token"]
 
 
-def start_agora(options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
-    work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
-    init = [options.agora, "init", f"--base-port={options.base_port}", f"--data={work / 'data'}"]
-    standard = output_of(subprocess.run(init, capture_output=True, text=True))
+def cluster_file(agora: str, options: argparse.Namespace, data: Path) -> str:
+    """Five members is the standard cluster, whose ledger has one. With three, every group has three."""
+    init = [agora, "init", f"--base-port={options.base_port}", f"--data={data}"]
+    init.append(f"--financial={3 if options.members == 3 else 1}")
+    text = output_of(subprocess.run(init, capture_output=True, text=True))
+    if options.members == 3:
+        text = re.sub(r'\[\[(customer|product)\]\]\nname = "\w+-[45]"\naddress = .*\n', "", text)
     # The other shop's bank declines nothing either.
-    (work / "cluster.toml").write_text(re.sub(r"(?m)^approval_rate = .*", "approval_rate = 1.0", standard))
-    launcher, ready = spawn([options.agora, "up", "--json", f"--config={work / 'cluster.toml'}"], cleanup)
+    return re.sub(r"(?m)^approval_rate = .*", "approval_rate = 1.0", text)
+
+
+def start_agora(agora: str, options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
+    work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
+    (work / "cluster.toml").write_text(cluster_file(agora, options, work / "data"))
+    launcher, ready = spawn([agora, "up", "--json", f"--config={work / 'cluster.toml'}"], cleanup)
     sellers, buyers = (json.loads(ready)[role] for role in ("seller", "buyer"))
     seller = sign_up(sellers[0], "seller", "seller")
     listed = [post(sellers[0], "/items", {**ITEM, "name": f"Lamp {n}"}, seller) for n in range(options.items)]
@@ -180,12 +188,13 @@ Start = Callable[[argparse.Namespace, int, ExitStack], Shop]
 
 
 def measure(start: Start, options: argparse.Namespace, clients: int) -> tuple[float, float]:
-    """Checkouts per second, and the busiest server's CPU milliseconds for each."""
+    """Checkouts or reads per second, and the busiest server's CPU milliseconds for each."""
     # Or the previous run's deleted files would be written back during this one.
     os.sync()
     with ExitStack() as cleanup:
         shop = start(options, clients, cleanup)
-        before, command = cpu_seconds(shop.servers), [str(options.shop / "shoppers"), str(options.seconds)]
+        command = [str(options.shop / "shoppers"), str(options.seconds), options.op]
+        before = cpu_seconds(shop.servers)
         run = subprocess.run(command, input="\n".join(shop.clients), capture_output=True, text=True)
         busiest = max(now - was for now, was in zip(cpu_seconds(shop.servers), before, strict=True))
     report = json.loads(output_of(run))
@@ -197,7 +206,8 @@ def spread(values: Sequence[float], digits: int = 0) -> str:
 
 
 def compare(options: argparse.Namespace, clients: int) -> str:
-    runs: dict[Start, list[tuple[float, float]]] = {start_agora: [], start_postgres: []}
+    other: Start = partial(start_agora, options.against) if options.against else start_postgres
+    runs: dict[Start, list[tuple[float, float]]] = {partial(start_agora, options.agora): [], other: []}
     turns = list(runs)
     for _ in range(options.runs):
         for start in turns:
@@ -234,7 +244,10 @@ def find_postgres(given: Path | None) -> Path | None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--agora", default="agora", metavar="PROGRAM", help="a release build")
+    parser.add_argument("--agora", default="agora", metavar="PROGRAM", help="the build to measure")
+    parser.add_argument("--against", metavar="PROGRAM", help="another build, in place of PostgreSQL")
+    parser.add_argument("--members", type=int, choices=[3, 5], default=5, help="of a database; default: 5")
+    parser.add_argument("--op", choices=["checkout", "read"], default="checkout", help="default: checkout")
     parser.add_argument("--postgres", type=Path, metavar="DIR", help="the directory of initdb and psql")
     parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256], help="default: 1 64 256")
     parser.add_argument("--seconds", type=positive, default=10, help="of each run; default: 10")
@@ -244,17 +257,22 @@ def main() -> None:
     options = parser.parse_args()
     options.items = 1 if options.hot_item else ITEMS
     options.postgres = find_postgres(options.postgres)
-    if not options.postgres:
+    if not (options.postgres or options.against):
         parser.error(f"install PostgreSQL, or give --postgres the directory of {', '.join(TOOLS)}")
-    if not shutil.which(options.agora):
-        parser.error(f"{options.agora} is not a program: put it on the PATH, or use --agora")
+    programs = [options.agora, options.against or str(options.postgres / "postgres")]
+    for program in programs:
+        if not shutil.which(program):
+            parser.error(f"{program} is not a program: put it on the PATH, or give its path")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     options.shop = build_shop()
-    for program in (options.agora, options.postgres / "postgres"):
-        subprocess.run([program, "--version"], check=True)
+    for program in programs:
+        version = output_of(subprocess.run([program, "--version"], capture_output=True, text=True))
+        print(f"{shutil.which(program)}: {version.strip()}")
+    print(f"Databases of {options.members} members")
     print(f"The median of {options.runs} runs of {options.seconds} s, and their range\n")
-    print("| clients | checkouts/s: Agora | PostgreSQL | ratio ", end="")
-    print("| busiest server's CPU ms for each: Agora | PostgreSQL | ratio |")
+    other = "the other build" if options.against else "PostgreSQL"
+    print(f"| clients | {options.op}s/s: Agora | {other} | ratio ", end="")
+    print(f"| busiest server's CPU ms for each: Agora | {other} | ratio |")
     print("|---:" * 7 + "|", flush=True)
     for clients in options.clients:
         print(compare(options, clients), flush=True)

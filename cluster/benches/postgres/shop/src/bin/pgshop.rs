@@ -1,10 +1,11 @@
-//! `pgshop PORT`: the three routes of a checkout, over the PostgreSQL that `PGHOST`, `PGPORT`, `PGUSER` and `PGPASSWORD` name.
+//! `pgshop PORT`: the routes of a checkout and of an item, over the PostgreSQL that `PGHOST`, `PGPORT`, `PGUSER` and
+//! `PGPASSWORD` name.
 //!
 //! It does as little as a shop can, which favours it: a token is the buyer's number, the bank is a table, and no key
 //! makes a retry safe.
 
 use anyhow::Context;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -17,6 +18,7 @@ use tokio_postgres::{NoTls, Row};
 
 const CONNECTIONS: usize = 32;
 
+const ITEM: &str = "select id, price, quantity::int from items where id = $1";
 const ADD: &str = "insert into carts select $1, id, 1 from items where id = $2 and quantity > 0 \
     on conflict (buyer, item) do update set quantity = carts.quantity + 1 returning item, 0, quantity";
 const VIEW: &str = "select id, price, carts.quantity from carts join items on id = item where buyer = $1";
@@ -63,6 +65,10 @@ fn lines(rows: Vec<Row>) -> Lines {
     rows.iter().map(line).collect::<Result<_, _>>().map(Json)
 }
 
+async fn item(State(pool): State<Pool>, Path(id): Path<i32>) -> Lines {
+    lines(run(&pool, ITEM, &[&id]).await?)
+}
+
 async fn add(State(pool): State<Pool>, headers: HeaderMap, Json(body): Json<Value>) -> Lines {
     let item: i32 = body["item_id"].as_str().context("no item_id")?.parse()?;
     lines(run(&pool, ADD, &[&buyer(&headers)?, &item]).await?)
@@ -95,6 +101,7 @@ async fn main() -> anyhow::Result<()> {
         ..Config::default()
     };
     let routes = Router::new()
+        .route("/v1/items/{id}", get(item))
         .route("/v1/cart/items", post(add))
         .route("/v1/cart", get(view))
         .route("/v1/purchases", post(pay))

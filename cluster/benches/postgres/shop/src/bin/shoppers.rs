@@ -1,7 +1,7 @@
-//! `shoppers SECONDS`: the load generator for both shops. It is bare HTTP, so that it leaves the CPU to them.
+//! `shoppers SECONDS checkout|read`: the load generator for both shops. It is bare HTTP, so that it leaves the CPU to them.
 //!
-//! Each line of standard input is a client: `ADDRESS TOKEN ITEM`. All check out in a closed loop, with keys of their own
-//! choice. The result is one JSON object. The first call that fails ends the run.
+//! Each line of standard input is a client: `ADDRESS TOKEN ITEM`. In a closed loop, all check out with keys of their
+//! own choice, or read their item. The result is one JSON object. The first call that fails ends the run.
 
 use std::time::{Duration, Instant};
 
@@ -46,34 +46,49 @@ impl Shopper {
     }
 }
 
-/// When each checkout ended, and how long it took.
-async fn shop(client: String, end: Instant) -> Result<Vec<(Instant, Duration)>> {
+#[derive(Clone, Copy)]
+enum Op {
+    Checkout,
+    Read,
+}
+
+/// When each checkout or read ended, and how long it took.
+async fn shop(client: String, op: Op, end: Instant) -> Result<Vec<(Instant, Duration)>> {
     let [address, token, item] = client.split(' ').collect::<Vec<_>>()[..] else {
         bail!("a line must be ADDRESS TOKEN ITEM, not {client:?}");
     };
     let socket = TcpStream::connect(address).await.with_context(|| format!("can't reach {address}"))?;
     socket.set_nodelay(true)?;
     let mut shopper = Shopper { socket: BufReader::new(socket), token: token.into(), key: 0 };
-    let (addition, mut checkouts) = (json!({"item_id": item, "quantity": 1}).to_string(), Vec::new());
+    let (addition, mut done) = (json!({"item_id": item, "quantity": 1}).to_string(), Vec::new());
     while let Some(began) = Some(Instant::now()).filter(|now| *now < end) {
-        shopper.call("POST /v1/cart/items", &addition).await?;
-        shopper.call("GET /v1/cart", "").await?;
-        shopper.call("POST /v1/purchases", CARD).await?;
-        checkouts.push((Instant::now(), began.elapsed()));
+        match op {
+            Op::Checkout => {
+                shopper.call("POST /v1/cart/items", &addition).await?;
+                shopper.call("GET /v1/cart", "").await?;
+                shopper.call("POST /v1/purchases", CARD).await?;
+            }
+            Op::Read => shopper.call(&format!("GET /v1/items/{item}"), "").await?,
+        }
+        done.push((Instant::now(), began.elapsed()));
     }
-    Ok(checkouts)
+    Ok(done)
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let seconds: u16 = std::env::args().nth(1).context("usage: shoppers SECONDS < CLIENTS")?.parse()?;
+    let (seconds, op): (u16, _) = match &std::env::args().collect::<Vec<_>>()[..] {
+        [_, seconds, op] if op == "checkout" => (seconds.parse()?, Op::Checkout),
+        [_, seconds, op] if op == "read" => (seconds.parse()?, Op::Read),
+        _ => bail!("usage: shoppers SECONDS checkout|read < CLIENTS"),
+    };
     let clients = std::io::stdin().lines().collect::<Result<Vec<_>, _>>()?;
     let start = Instant::now() + WARMUP;
     let window = start..start + Duration::from_secs(seconds.into());
-    let mut shopping: JoinSet<_> = clients.into_iter().map(|client| shop(client, window.end)).collect();
+    let mut shopping: JoinSet<_> = clients.into_iter().map(|client| shop(client, op, window.end)).collect();
     let mut all = Vec::new();
-    while let Some(checkouts) = shopping.join_next().await {
-        all.extend(checkouts??);
+    while let Some(done) = shopping.join_next().await {
+        all.extend(done??);
     }
     let measured = all.iter().filter(|(ended, _)| window.contains(ended));
     let mut times: Vec<_> = measured.map(|(_, took)| took.as_secs_f64() * 1e3).collect();
