@@ -40,7 +40,9 @@ async fn an_item_that_was_swapped_for_one_of_the_same_price_is_not_bought() {
     buyer.api.delete(&format!("/cart/items/{shown}")).await.ok(200);
     buyer.add_to_cart(&other, 1).await;
     buyer.api.post("/purchases", stale).await.problem(409, "cart_changed");
-    assert_eq!(buyer.api.get(&format!("/items/{other}")).await.ok(200)["quantity"], 10);
+    for item in [shown, other] {
+        assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 10);
+    }
 
     let mut payment = payment_for_shown_cart(&buyer).await;
     let pay = async |payment: &Value| {
@@ -57,6 +59,22 @@ async fn an_item_that_was_swapped_for_one_of_the_same_price_is_not_bought() {
         pay(&another).await.problem(422, "idempotency_key_reused");
     }
     assert_eq!(purchases(&buyer).await, 1);
+}
+
+/// The frontend still believes in the session, and the request names the lines, so it could reserve too early.
+#[tokio::test]
+async fn a_session_that_logged_out_elsewhere_reserves_nothing() {
+    let (buyer, [item, ..]) = with_cart().await;
+    buyer.api.put("/saved-cart", json!({})).await.ok(200);
+    let payment = payment_for_shown_cart(&buyer).await;
+    let pay =
+        async |user: &User| user.api.call("POST", "/purchases").key("k").json(payment.clone()).send().await;
+    buyer.api.at(&buyer.cluster.buyers[1]).delete("/session").await.ok(204);
+    assert_eq!(pay(&buyer).await.status, 401);
+    let buyer = buyer.log_in().await;
+    assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 10);
+    // A hold that was made and released would have left a tombstone under this key's purchase id.
+    pay(&buyer).await.ok(201);
 }
 
 #[tokio::test]
