@@ -63,9 +63,9 @@ fn long_help<P: Program>() -> String {
     let metadata = P::METADATA;
     format!(
         "{}\n\nEnvironment:\n  {:22}  frontends, separated by commas [default: {}]\n  {:22}  the session file [default: in \
-         $XDG_STATE_HOME/agora or ~/.local/state/agora]\n  {:22}  the password, for programs\n\nExit codes:\n  0  done\n  \
-         1  refused\n  2  wrong usage\n  3  the marketplace can't be reached, or it is not known whether the call was done\n  \
-         4  done, but the answer can't be written",
+         $XDG_STATE_HOME/agora or ~/.local/state/agora]\n  {:22}  the password, for programs\n\nExit codes:\n  0    done\n  \
+         1    refused\n  2    wrong usage\n  3    the marketplace can't be reached, or it is not known whether the call was done\n  \
+         4    done, but the answer can't be written\n  130  interrupted",
         metadata.examples,
         metadata.servers_variable,
         metadata.default_servers().join(","),

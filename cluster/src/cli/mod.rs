@@ -123,7 +123,7 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Create a data directory from a backup; `up --data DIR` then serves it.
     Restore(restore::RestoreArgs),
-    /// Check stock, purchases, charges and owners across the running cluster's stores; exit 1 on a mismatch.
+    /// Check stock, purchases, charges, refunds and owners across the running cluster's stores; exit 1 on a mismatch.
     Audit(books::AuditArgs),
     /// Write the running cluster's items, accounts, purchases, charges or refunds to standard output.
     Export(books::ExportArgs),

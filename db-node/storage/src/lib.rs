@@ -10,7 +10,7 @@
 //! - `damaged`, once corruption was found.
 //! - `group`, the id of the node's group, and `repairs/`, once the node has repaired itself.
 //!
-//! The WAL is in plain files by default; sled ([`Medium`]) about doubles the sync latency. Checkpoints avoid
+//! The caller chooses the WAL's [`Medium`]: sled about doubles the sync latency of plain files. Checkpoints avoid
 //! sled, which takes almost three times the space even for sorted input, and never returns it.
 //!
 //! Guarantees:
