@@ -96,6 +96,9 @@ enum Command {
     /// For a product or financial node, --address adds a new node at that address, which must be on this machine, then
     /// removes the old one.
     ///
+    /// With --config and no launcher, the command starts and stops nothing, and the address may be on any machine.
+    /// Stop a node that keeps its name first. The command says how to start the new one.
+    ///
     /// Changes nothing if the group has no majority without the node.
     ReplaceNode(ReplaceNodeArgs),
     /// Add a node to a running group.
