@@ -36,8 +36,9 @@ for member in $members; do
     in_service "$member" mkdir -p /var/lib/agora/.restoring
 done
 for member in $members; do
-    in_service admin tar -czf - -C $staging "$member" |
-        in_service "$member" sh /etc/agora/install-data.sh /var/lib/agora "$member"
+    # Without the subshell, a signal between the pipeline's two forks would leave bash waiting for a writer with no reader.
+    (in_service admin tar -czf - -C $staging "$member" |
+        in_service "$member" sh /etc/agora/install-data.sh /var/lib/agora "$member")
 done
 trap - EXIT
 

@@ -73,8 +73,9 @@ for pod in "${pods[@]}"; do
     await "$pod to stop at its init container" kube exec "$pod" --container gate -- printenv RESTORING
 done
 for pod in $members; do
-    admin tar -czf - -C "$staging" "$pod" |
-        kube exec --stdin "$pod" --container gate -- sh install-data.sh /var/lib/agora "$pod"
+    # Without the subshell, a signal between the pipeline's two forks would leave bash waiting for a writer with no reader.
+    (admin tar -czf - -C "$staging" "$pod" |
+        kube exec --stdin "$pod" --container gate -- sh install-data.sh /var/lib/agora "$pod")
 done
 
 echo "Starting the servers"
