@@ -35,9 +35,13 @@ until kube get --raw /readyz >/dev/null 2>&1; do
 done
 kube create namespace shop
 kube label namespace shop pod-security.kubernetes.io/warn=restricted
-dry_run() { kube apply --namespace shop --dry-run=server --validate=strict --warnings-as-errors -f -; }
-helm/secrets.sh --new-ca agora shop "$work/tls" | dry_run
-helm template agora helm --namespace shop | dry_run
-helm template agora helm --namespace shop --set antiAffinity.required=false,publicTlsSecret=public \
-    --set components.buyer.serviceType=LoadBalancer,env.AGORA_LOG=debug,storageClassName=fast | dry_run
+# Validates the objects that a command prints. No pipe: with a trap set, a signal between its forks could hang bash.
+dry_run() {
+    "$@" >"$work/objects.yaml"
+    kube apply --namespace shop --dry-run=server --validate=strict --warnings-as-errors -f "$work/objects.yaml"
+}
+dry_run helm/secrets.sh --new-ca agora shop "$work/tls"
+dry_run helm template agora helm --namespace shop
+dry_run helm template agora helm --namespace shop --set antiAffinity.required=false,publicTlsSecret=public \
+    --set components.buyer.serviceType=LoadBalancer,env.AGORA_LOG=debug,storageClassName=fast
 echo "all deployment files are valid"
