@@ -8,7 +8,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use agora_clients::cli::{buyer_command, buyer_main, seller_command, seller_main};
-use agora_cluster::internal::with_grouped_help;
+use agora_cluster::with_grouped_help;
 use clap::{Arg, Command, value_parser};
 use clap_complete::Shell;
 #[cfg(not(feature = "chaos"))]

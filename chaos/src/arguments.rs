@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agora_checker::history::EVENTS_MAX;
-use agora_proto::internal::TimeUnit::{Milliseconds, Minutes, Seconds};
+use agora_proto::TimeUnit::{Milliseconds, Minutes, Seconds};
 use clap::Args;
 
-use crate::faults::{CustomerNodes, Kind, PlanName, Reach};
+use crate::faults::{CustomerNodes, Kind, Reach};
 use crate::liveness::STALL_MAX;
 use crate::report::Program;
 use crate::workload::{Idlers, Size};
@@ -26,8 +26,8 @@ const IDLERS_FROM: Duration = Duration::from_secs(6 * 60 + 30);
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArguments {
     /// The fault plan
-    #[arg(long, value_enum, default_value_t = PlanName::Basic(Kind::ReplicaKill))]
-    pub plan: PlanName,
+    #[arg(long, value_enum, default_value_t = Kind::ReplicaKill)]
+    pub plan: Kind,
     /// Start the cluster with TLS on every link
     #[arg(long, conflicts_with = "cluster")]
     pub tls: bool,
@@ -109,7 +109,7 @@ impl RunArguments {
     }
 
     /// Time limit for calls in flight when the faults end.
-    pub fn finish_within(&self) -> Duration {
+    pub(crate) fn finish_within(&self) -> Duration {
         self.ready_within().mul_f64(2.5)
     }
 
@@ -140,7 +140,7 @@ impl RunArguments {
             savers,
             rivals: self.rivals,
             // Mishaps take many times as long as their plan.
-            idlers: if self.length() < IDLERS_FROM && self.plan != PlanName::Mishaps {
+            idlers: if self.length() < IDLERS_FROM && self.plan != Kind::Mishaps {
                 Idlers::None
             } else {
                 Idlers::Some
@@ -150,7 +150,7 @@ impl RunArguments {
     }
 
     /// The command that reproduces this run.
-    pub fn reproduction_command(&self, seed: u64) -> String {
+    pub(crate) fn reproduction_command(&self, seed: u64) -> String {
         let kind = self.plan;
         let (command, seconds) = (Program::THIS.command(), self.length().as_secs_f64());
         format!("{command} run --plan {kind} --seed {seed} --seconds {seconds}{}", self.non_default_options())

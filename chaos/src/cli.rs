@@ -10,7 +10,7 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 
 use crate::arguments::RunArguments;
-use crate::faults::{PlanName, Reach, Schedule, disks};
+use crate::faults::{Kind, Plan, Reach, disks};
 use crate::report::{Ending, Report, print, print_checks};
 
 const COULD_NOT_RUN: u8 = 2;
@@ -81,9 +81,9 @@ impl Outputs {
     }
 
     /// Tries every file, then returns the first error.
-    fn write(&self, report: &Report, schedule: &Schedule) -> anyhow::Result<()> {
-        let json = self.json.iter().map(|(path, file)| (path, report.write_as(schedule, file)));
-        let page = self.page.iter().map(|(path, file)| (path, report.write_page_as(schedule.name, file)));
+    fn write(&self, report: &Report) -> anyhow::Result<()> {
+        let json = self.json.iter().map(|(path, file)| (path, report.write(file)));
+        let page = self.page.iter().map(|(path, file)| (path, report.write_page(file)));
         let all: Vec<_> = json.chain(page).collect();
         all.into_iter().try_for_each(|(path, written)| {
             written.with_context(|| format!("can't write {}", path.display()))
@@ -111,7 +111,7 @@ pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode 
     let command = Arguments::parse_from(args).command;
     // Logging is opt-in, because the timeline is the main output.
     if std::env::var_os("AGORA_LOG").is_some() {
-        agora_process::init_logging();
+        agora_runtime::init_logging();
     }
     let done = match &command {
         Command::Run(arguments) => execute(arguments),
@@ -129,26 +129,26 @@ pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode 
 fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let (name, reach) = (arguments.plan, arguments.reach());
     anyhow::ensure!(
-        reach == Reach::Everything || matches!(name, PlanName::Basic(_)),
+        reach == Reach::Everything
+            || !matches!(name, Kind::Gray | Kind::Power | Kind::Membership | Kind::Mishaps),
         "the plan `{name}` must start its own cluster: leave out --cluster"
     );
-    if name == PlanName::Power {
+    if name == Kind::Power {
         // Before the runtime starts its threads, which inherit the namespace.
         disks::unshare_mounts()?;
     }
-    let schedule =
-        Schedule::draw(name, arguments.seed(), arguments.length(), arguments.customer_nodes(), reach);
+    let plan = Plan::draw(name, arguments.seed(), arguments.length(), arguments.customer_nodes(), reach);
     let mut outputs = Outputs::open(arguments)?;
     let history = outputs.history.take();
     // Each client has connections of its own.
-    agora_process::raise_open_files();
+    agora_runtime::raise_open_files();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("can't start a runtime")?;
-    let report = runtime.block_on(crate::run::run(arguments, &schedule, history));
+    let report = runtime.block_on(crate::run::run(arguments, &plan, history));
     runtime.shutdown_background();
     let report = report?;
     print(&report);
-    match outputs.write(&report, &schedule) {
+    match outputs.write(&report) {
         // A write error must not hide a violation's exit code.
         Err(error) if report.ending == Ending::Violation => print_error(&error),
         written => written?,

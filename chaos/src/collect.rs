@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use agora_admin::internal::{ClusterStatus, compare};
+use agora_admin::{Checksums, ClusterStatus, Verdict, compare};
 use agora_checker::history::{ItemSeen, PurchaseSeen};
 use agora_checker::people::{People, Person};
 use agora_checker::readings::{
@@ -11,14 +11,12 @@ use agora_checker::readings::{
 };
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
-use agora_cluster::{Checksums, Verdict};
-use agora_db_client::Database;
-use agora_db_client::internal::{Customer, Product};
+use agora_db_client::{Customer, Database, Product};
 use agora_net::Dialer;
-use agora_process::{Role, Tls};
 use agora_proto::v1::customer::query::Body;
 use agora_proto::v1::customer::{self, GetUnfinished};
 use agora_proto::v1::product::{GetTotals, Query, query, response};
+use agora_runtime::{Role, Tls};
 use anyhow::{Context, bail};
 use futures::future::join_all;
 use serde::Deserialize;
@@ -103,7 +101,7 @@ impl Collector {
         }
     }
 
-    pub async fn balances(&self) -> anyhow::Result<Balances> {
+    pub(crate) async fn balances(&self) -> anyhow::Result<Balances> {
         let totals = self.totals().await?;
         let Payments { approved, voided, refunded } = self.ledger().await?;
         Ok(Balances { books: Books { totals, ledger: Ledger { approved, voided } }, refunded })
@@ -186,7 +184,7 @@ impl Collector {
         let nodes = self.cluster.config().endpoints(role).len();
         let deadline = Instant::now() + self.converge_within;
         let state = loop {
-            let status = self.cluster.probe(Checksums::Compute).await.ok();
+            let status = self.cluster.status(Checksums::Compute).await.ok();
             let detail =
                 || status.as_ref().map_or_else(|| "no node responds".into(), |it| positions(it, role));
             match status.as_ref().map_or(Verdict::Silent, |status| compare(status, role)) {
@@ -285,7 +283,7 @@ async fn purchases(
 
 #[cfg(test)]
 mod tests {
-    use agora_admin::internal::ProcessStatus;
+    use agora_admin::ProcessStatus;
 
     use super::*;
 

@@ -16,7 +16,6 @@ macro_rules! say {
 mod arguments;
 mod cli;
 mod collect;
-mod compat;
 pub mod faults;
 mod liveness;
 pub mod report;

@@ -14,10 +14,9 @@ use agora_admin::{Access, tier_name};
 use agora_checker::check::Check;
 use agora_checker::history::{Action, Answer, Event, Recorder};
 use agora_frontends::payment::{PaymentClient, PaymentTimeouts};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, Role};
+use agora_workload::Canary;
 use agora_workload::gaps::Gaps;
-use agora_workload::internal::Canary;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -49,7 +48,7 @@ impl Writes {
     }
 
     /// The clients' writes that must progress, if they pause for at most `think_time`.
-    pub fn of_workload(history: &[Event], think_time: Duration) -> Vec<Self> {
+    pub(crate) fn of_workload(history: &[Event], think_time: Duration) -> Vec<Self> {
         if think_time > THINK_TIME_MAX {
             return Vec::new();
         }
@@ -151,7 +150,7 @@ pub(crate) struct Stalls {
 
 impl Stalls {
     /// Waits until each stall that has lasted [`STALL_MAX`] ends or reaches the limit. With the default limit, that is now.
-    pub async fn wait_out(&self) {
+    pub(crate) async fn wait_out(&self) {
         let since_ns = self.recorder.now_ns().saturating_sub(STALL_MAX.as_secs() * 1_000_000_000);
         let resumed = async {
             while !self.has_progressed(since_ns) {
@@ -186,12 +185,12 @@ fn ledger_writer(cluster: Subject) -> anyhow::Result<Writer> {
     let mut known = cluster.config();
     let dialer = Access::for_cluster(&known)?.dialer(Role::Financial);
     let timeouts = PaymentTimeouts { request: STALL_MAX, ..PaymentTimeouts::default() };
-    let mut client = PaymentClient::for_config(&known, timeouts, &dialer)?;
+    let mut client = PaymentClient::for_cluster(&known, timeouts, &dialer)?;
     Ok(Box::new(move || {
         // The plan `membership` may replace every member that the client knows.
         let config = cluster.config();
         if config.financial != known.financial
-            && let Ok(newer) = PaymentClient::for_config(&config, timeouts, &dialer)
+            && let Ok(newer) = PaymentClient::for_cluster(&config, timeouts, &dialer)
         {
             (known, client) = (config, newer);
         }
@@ -309,8 +308,8 @@ mod tests {
     }
 
     fn exceeds(limit: Duration, writes: &[Writes], bars: &[Bar]) -> bool {
-        let mut config = agora_admin::internal::standard(7000, "data".into()).unwrap();
-        agora_admin::internal::set_ledger_members(&mut config, 3);
+        let mut config = agora_admin::addresses::standard(7000, "data".into()).unwrap();
+        agora_admin::addresses::set_ledger_members(&mut config, 3);
         config.financial.members[0].name = "financial-1".into();
         check(&config, writes, bars, 0..30 * SECOND, limit).broken()
     }

@@ -8,21 +8,18 @@ use std::time::{Duration, Instant};
 use agora_checker::check::{Check, check_final_feeds, check_final_state, check_history};
 use agora_checker::history::{Recorder, feed};
 use agora_checker::people::People;
-use agora_process::internal::ClusterConfig;
-use agora_process::{Role, Shutdown};
+use agora_runtime::{ClusterConfig, Role, Shutdown};
 use anyhow::Context;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::arguments::RunArguments;
 use crate::collect::{Collector, FinalState};
-use crate::faults::{
-    Bar, Happening, Injector, Kind, Plan, PlanName, Reach, Schedule, Timeline, bars, observe,
-};
+use crate::faults::{Bar, Happening, Injector, Kind, Plan, Reach, Timeline, bars, observe};
 use crate::liveness::{self, Canaries, Writes};
 use crate::report::{Availability, Course, Ending, Program, Report, doubts};
 use crate::subject::Subject;
-use crate::workload::{Feeds, Place, Workload};
+use crate::workload::{Place, Workload};
 use backups::Backups;
 use progress::Progress;
 use testbed::{Data, Testbed};
@@ -40,11 +37,11 @@ const CONVERGE_BROKEN_WITHIN: Duration = Duration::from_secs(15);
 /// Performs a run. A cluster that it started is always stopped.
 pub(crate) async fn run(
     arguments: &RunArguments,
-    schedule: &Schedule,
+    plan: &Plan,
     history: Option<File>,
 ) -> anyhow::Result<Report> {
     let shutdown = Shutdown::listen().context("can't listen for signals")?;
-    let (plan, seed) = (&schedule.plan, schedule.plan.seed);
+    let seed = plan.seed;
     let limits = plan.limits();
     anyhow::ensure!(
         !plan.steps.is_empty(),
@@ -60,18 +57,18 @@ pub(crate) async fn run(
         Some(data) => {
             let ready = shutdown.stop.run_until_cancelled(Testbed::attach(data)).await;
             let testbed = ready.context("interrupted before any fault")??;
-            let mut recording = record(arguments, schedule, &testbed, history, &shutdown).await?;
+            let mut recording = record(arguments, plan, &testbed, history, &shutdown).await?;
             let violations = testbed.cluster.leave().await;
             recording.record_bad_exits(&testbed.cluster, &violations);
-            evaluate(recording, arguments, schedule.plan.clone(), &shutdown).await
+            evaluate(recording, arguments, plan.clone(), &shutdown).await
         }
-        None => run_on_new_cluster(arguments, schedule, history, &shutdown).await,
+        None => run_on_new_cluster(arguments, plan, history, &shutdown).await,
     }
 }
 
 async fn run_on_new_cluster(
     arguments: &RunArguments,
-    schedule: &Schedule,
+    plan: &Plan,
     history: Option<File>,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Report> {
@@ -79,8 +76,8 @@ async fn run_on_new_cluster(
     // A violation may be known before the final checks, which can be interrupted.
     let mut is_broken = false;
     let running = async {
-        let testbed = Testbed::start(data.path(), &schedule.plan, arguments, shutdown).await?;
-        let recording = record(arguments, schedule, &testbed, history, shutdown).await;
+        let testbed = Testbed::start(data.path(), plan, arguments, shutdown).await?;
+        let recording = record(arguments, plan, &testbed, history, shutdown).await;
         // Stop the cluster before the slow checks, which do not need it.
         let violations = testbed.cluster.leave().await;
         let mut recording = recording?;
@@ -89,7 +86,7 @@ async fn run_on_new_cluster(
             recording.record_bad_exits(&testbed.cluster, &violations);
         }
         is_broken = recording.checks.iter().any(Check::broken);
-        evaluate(recording, arguments, schedule.plan.clone(), shutdown).await
+        evaluate(recording, arguments, plan.clone(), shutdown).await
     };
     let outcome = running.await;
     // An interrupted run keeps its data only as evidence of a violation.
@@ -123,12 +120,12 @@ async fn evaluate(
 /// Runs the workload and the faults, and reads the final state. A second signal abandons it.
 async fn record(
     arguments: &RunArguments,
-    schedule: &Schedule,
+    plan: &Plan,
     testbed: &Testbed,
     history: Option<File>,
     shutdown: &Shutdown,
 ) -> anyhow::Result<Recording> {
-    let recording = record_phases(arguments, schedule, testbed, history, &shutdown.stop);
+    let recording = record_phases(arguments, plan, testbed, history, &shutdown.stop);
     let gave_up = match arguments.reach() {
         Reach::Everything => "interrupted",
         Reach::Processes => "interrupted: some faults may still be active",
@@ -138,12 +135,12 @@ async fn record(
 
 async fn record_phases(
     arguments: &RunArguments,
-    schedule: &Schedule,
+    plan: &Plan,
     testbed: &Testbed,
     history: Option<File>,
     interrupt: &CancellationToken,
 ) -> anyhow::Result<Recording> {
-    let (cluster, plan) = (&testbed.cluster, &schedule.plan);
+    let cluster = &testbed.cluster;
     say!("{} processes are ready; logs in {}", cluster.names().len(), cluster.logs().display());
     let origin = Instant::now();
     let recorder = Arc::new(Recorder::new(origin, arguments.operations, history));
@@ -155,11 +152,11 @@ async fn record_phases(
         run: testbed.run.clone(),
     };
     let size = arguments.size();
-    let set_up = Workload::set_up_with_ca(&place, &size, &recorder, cluster.ca_cert(), testbed.feeds);
+    let set_up = Workload::set_up(&place, &size, &recorder, cluster.ca_cert());
     let set_up =
         interrupt.run_until_cancelled(set_up).await.context("interrupted before the faults began")?;
     let workload = match set_up {
-        Ok(workload) => workload.operated_through(cluster.database(Role::Customer)?),
+        Ok(workload) => workload.with_operator(cluster.database(Role::Customer)?),
         Err(error) => return Ok(Recording::without_faults(cluster.config(), origin, recorder, &error)),
     };
     let people = workload.people();
@@ -186,7 +183,7 @@ async fn record_phases(
         let (backups, config) = (backups.as_mut()?, cluster.config());
         interrupt.run_until_cancelled(backups.take(&config, arguments.length(), &recorder)).await
     };
-    let injecting = run_fault_phase(cluster, &injector, schedule, workload, arguments, interrupt, &recorder);
+    let injecting = run_fault_phase(cluster, &injector, plan, workload, arguments, interrupt, &recorder);
     let (phase, _) = tokio::join!(injecting, backing_up);
     watching.cancel();
     // A failed observer only leaves the timeline incomplete.
@@ -295,7 +292,7 @@ impl Recording {
             }
         };
         // Only now have the purchases in doubt settled, and written their events.
-        if let (Some(workload), None, Feeds::Followed) = (&mut workload, &unhealthy, testbed.feeds) {
+        if let (Some(workload), None) = (&mut workload, &unhealthy) {
             self.has_final_feeds = workload.read_feeds_within(arguments.ready_within()).await;
             if !self.has_final_feeds {
                 unhealthy = Some("all processes are ready, but a feed can't be read to its end".into());
@@ -415,7 +412,7 @@ struct FaultPhase {
 async fn run_fault_phase(
     cluster: &Subject,
     injector: &Injector,
-    schedule: &Schedule,
+    plan: &Plan,
     workload: Workload,
     arguments: &RunArguments,
     interrupt: &CancellationToken,
@@ -430,14 +427,11 @@ async fn run_fault_phase(
 
     let injecting = async {
         let time_limit = tokio::time::sleep(arguments.length());
-        let faults = injector.carry_out_refined(&schedule.plan, &schedule.gray, recorder.full(), interrupt);
-        let outcome = match schedule.name {
-            PlanName::Mishaps => injector.carry_out_mishaps(schedule, recorder, interrupt).await,
-            PlanName::Membership => {
-                tokio::join!(
-                    faults,
-                    injector.resize_groups(schedule.plan.seed, arguments.length(), interrupt)
-                )
+        let faults = injector.carry_out(plan, recorder.full(), interrupt);
+        let outcome = match plan.kind {
+            Kind::Mishaps => injector.carry_out_mishaps(plan, recorder, interrupt).await,
+            Kind::Membership => {
+                tokio::join!(faults, injector.resize_groups(plan.seed, arguments.length(), interrupt))
             }
             _ => (faults.await, None),
         };

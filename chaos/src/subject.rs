@@ -4,14 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::Access;
-use agora_admin::internal::ClusterStatus;
-use agora_cluster::{
-    Checksums, Cluster, ClusterError, Condition, ControlError, Endpoints, Exit, Life, RunningCluster, Wanted,
-};
+use agora_admin::{Access, Checksums, ClusterError, ClusterStatus, Condition, Endpoints};
 use agora_db_client::{Database, Schema};
-use agora_process::internal::ClusterConfig;
-use agora_process::{Role, Tls};
+use agora_launcher::{Cluster, ControlError, Exit, Life, RunningCluster, Wanted};
+use agora_runtime::{ClusterConfig, Role, Tls};
 
 /// A cluster under test.
 #[derive(Clone, Debug)]
@@ -36,7 +32,7 @@ pub enum SubjectError {
 impl SubjectError {
     /// Whether a process under test failed. Other errors are the chaos tool's, and are not violations.
     #[must_use]
-    pub fn is_of_process(&self) -> bool {
+    pub(crate) fn is_of_process(&self) -> bool {
         use ClusterError::{DiedAtStart, NotReady, NotRunning};
         match self {
             SubjectError::Own(error) => {
@@ -89,10 +85,10 @@ impl Subject {
     ///
     /// # Errors
     /// The launcher does not respond.
-    pub(crate) async fn probe(&self, checksums: Checksums) -> Result<ClusterStatus, SubjectError> {
+    pub(crate) async fn status(&self, checksums: Checksums) -> Result<ClusterStatus, SubjectError> {
         match self {
-            Subject::Own(cluster) => Ok(cluster.probe(checksums).await),
-            Subject::Running(cluster) => Ok(cluster.probe(checksums).await?),
+            Subject::Own(cluster) => Ok(cluster.status(checksums).await),
+            Subject::Running(cluster) => Ok(cluster.status(checksums).await?),
         }
     }
 
@@ -190,7 +186,7 @@ impl Subject {
         match self {
             Subject::Own(cluster) => Ok(died_of_own(cluster)),
             Subject::Running(cluster) => {
-                let status = cluster.probe(Checksums::Skip).await?;
+                let status = cluster.status(Checksums::Skip).await?;
                 Ok(status.processes.into_iter().filter_map(|it| Some((it.name, it.died?))).collect())
             }
         }
@@ -199,7 +195,7 @@ impl Subject {
     /// Returns a stopped process's exit status, unless it shut down gracefully. Always `None` for an existing
     /// cluster, whose launcher does not report it.
     #[must_use]
-    pub fn ended_badly(&self, name: &str) -> Option<Exit> {
+    pub(crate) fn ended_badly(&self, name: &str) -> Option<Exit> {
         let Subject::Own(cluster) = self else { return None };
         match *cluster.watch(name).ok()?.borrow() {
             Life::Down { how, .. } if !how.is_in_good_order() => Some(how),
@@ -209,7 +205,7 @@ impl Subject {
 
     /// Describes a process's unexpected exit, if it is still down. Always `None` for an existing cluster.
     #[must_use]
-    pub fn ended_by_itself(&self, name: &str) -> Option<String> {
+    pub(crate) fn ended_by_itself(&self, name: &str) -> Option<String> {
         let Subject::Own(cluster) = self else { return None };
         match *cluster.watch(name).ok()?.borrow() {
             Life::Down { how, wanted: Wanted::No } => Some(unexpected_exit(name, &how.to_string())),
@@ -242,7 +238,7 @@ impl Subject {
     }
 
     async fn is(&self, name: &str, condition: Condition) -> bool {
-        let status = self.probe(Checksums::Skip).await;
+        let status = self.status(Checksums::Skip).await;
         status.is_ok_and(|status| {
             status.processes.iter().any(|it| it.name == name && it.condition == condition)
         })

@@ -160,7 +160,7 @@ impl<R: Role> Client<R> {
 
     /// The shop's currency, as the latest answer named it.
     #[cfg(feature = "cli")]
-    pub(crate) fn currency(&self) -> agora_proto::internal::Currency {
+    pub(crate) fn currency(&self) -> agora_proto::Currency {
         self.transport.currency()
     }
 

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::compat;
-
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
@@ -121,9 +119,7 @@ pub(crate) struct Problem {
 
 impl Problem {
     pub(crate) fn are_payments_down(&self) -> bool {
-        self.service
-            .as_ref()
-            .map_or_else(|| compat::says_payments_are_down(&self.detail), |it| it == "financial")
+        self.service.as_deref() == Some("financial")
     }
 
     /// Returns an empty problem if the body is malformed.

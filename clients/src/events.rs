@@ -81,7 +81,7 @@ impl Client<Seller> {
     }
 
     async fn raw_events(&self, page: &Page, wait: Duration) -> Result<RawPage, Error> {
-        self.read(Request { wait, is_recent_route: true, ..Request::get("/events", page.query()) }).await
+        self.read(Request { wait, ..Request::get("/events", page.query()) }).await
     }
 
     /// Returns a stream of this seller's order events, which shares this client's session and keeps it alive.

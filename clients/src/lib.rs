@@ -38,7 +38,6 @@ mod buyer;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod client;
-mod compat;
 mod error;
 mod events;
 pub mod model;

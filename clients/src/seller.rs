@@ -146,11 +146,7 @@ impl Client<Seller> {
     /// # Errors
     /// `purchase_not_found`.
     pub async fn sale(&self, purchase_id: &str, item: ItemId) -> Result<DetailedSale, Error> {
-        self.read(Request {
-            is_recent_route: true,
-            ..Request::get(sale_path(purchase_id, item)?, Vec::new())
-        })
-        .await
+        self.read(Request { ..Request::get(sale_path(purchase_id, item)?, Vec::new()) }).await
     }
 
     /// Replaces the tracking note of a shipped line, and returns the sale. An empty note removes it.
@@ -163,8 +159,7 @@ impl Client<Seller> {
         item: ItemId,
         tracking: &str,
     ) -> Result<DetailedSale, Error> {
-        let request =
-            Request { is_recent_route: true, ..Request::write(Method::PATCH, sale_path(purchase_id, item)?) };
+        let request = Request::write(Method::PATCH, sale_path(purchase_id, item)?);
         self.write(request.json(&json!({ "tracking": tracking }))?).await
     }
 

@@ -12,7 +12,8 @@ use std::path::Path;
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use agora_cluster::{Cluster, ClusterError, Endpoints, Ports, StartOptions};
+use agora_admin::{ClusterError, Endpoints, Ports};
+use agora_launcher::{Cluster, StartOptions};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -47,7 +48,7 @@ fn main() -> ExitCode {
         let directory = tempfile::tempdir().unwrap();
         let mut options = StartOptions::standard(directory.path().join("data"), Ports::Free).unwrap();
         options.ready_within = TIMEOUT;
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = options.start().await.unwrap();
         let users = Users { state: directory.path(), endpoints: cluster.endpoints() };
         println!("every command works");
         let item = sells(&users).await;

@@ -4,7 +4,7 @@
 use std::process::{Child, Command, Stdio};
 
 use agora_clients::cli::{buyer_command, seller_command};
-use agora_process::{FreePorts, standard_cluster};
+use agora_runtime::{ClusterConfig, FreePorts};
 
 fn agora(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_agora"));
@@ -105,7 +105,7 @@ impl Drop for Server {
 fn serve_runs_every_kind_of_process_without_a_launcher() {
     let directory = tempfile::tempdir().unwrap();
     let mut ports = FreePorts::claim(19).unwrap();
-    let file = standard_cluster(directory.path().join("data"), || ports.next().unwrap());
+    let file = ClusterConfig::standard(directory.path().join("data"), || ports.next().unwrap().into());
     std::fs::write(directory.path().join("cluster.toml"), file.to_toml().unwrap()).unwrap();
     let here = |line: &str| {
         let mut command = agora(line);

@@ -7,9 +7,9 @@ use agora_clients::model::Page;
 use agora_clients::{BuyerClient, ItemId, SellerClient};
 use agora_db_client::{Customer, Database, Options, Product, Schema};
 use agora_machine::CLUSTER_VERSION;
-use agora_process::{ClusterFile, Endpoint};
 use agora_proto::common::Role;
-use agora_proto::{customer, product};
+use agora_proto::v1::{customer, product};
+use agora_runtime::{ClusterConfig, Endpoint};
 use bytes::Bytes;
 use tokio::time::sleep;
 
@@ -21,15 +21,15 @@ use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_versi
 const DAY_MS: i64 = 86_400_000;
 
 async fn execute<S: Schema>(nodes: &[Endpoint], command: S::Command) -> S::Response {
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address)).collect();
-    let database = Database::<S>::connect(nodes, Options::default());
+    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address.clone())).collect();
+    let database = Database::<S>::new(nodes, Options::default(), Default::default());
     let response = database.execute(&command, Instant::now() + TIMEOUT).await.unwrap();
     assert_eq!(S::refusal(&response), None);
     response
 }
 
 /// Holds one unit, and returns the log time at which the hold ends.
-async fn reserve(file: &ClusterFile, purchase: u8, item: ItemId) -> u64 {
+async fn reserve(file: &ClusterConfig, purchase: u8, item: ItemId) -> u64 {
     let lines = vec![product::ReserveLine { item: Some(item), quantity: 1 }];
     let reserve = product::Reserve { purchase_id: vec![purchase; 16].into(), buyer_id: 1, lines };
     let command =
@@ -41,7 +41,7 @@ async fn reserve(file: &ClusterFile, purchase: u8, item: ItemId) -> u64 {
 }
 
 /// Acts as a frontend that dies after it has reserved the stock.
-async fn abandon_purchase(file: &ClusterFile, item: ItemId) -> u64 {
+async fn abandon_purchase(file: &ClusterConfig, item: ItemId) -> u64 {
     use customer::command::Body;
     use customer::{AddToCart, BeginPurchase, Command, OpenSession};
     let token = || Bytes::from_static(&[7; 32]);
@@ -51,7 +51,7 @@ async fn abandon_purchase(file: &ClusterFile, item: ItemId) -> u64 {
         Body::BeginPurchase(BeginPurchase {
             token_hash: token(),
             purchase_id: vec![1; 16].into(),
-            only_go_on: false,
+            resume_only: false,
         }),
     ] {
         execute::<Customer>(&file.customer, Command { body: Some(body), ..Command::default() }).await;

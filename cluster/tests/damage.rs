@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, ItemId, SellerClient};
 use agora_machine::CLUSTER_VERSION;
-use agora_process::ClusterFile;
+use agora_runtime::ClusterConfig;
 
 use crate::common::*;
 use crate::market::{card, lamp, sign_up, until_version};
@@ -15,7 +15,7 @@ use crate::market::{card, lamp, sign_up, until_version};
 /// A shop that scrubs every two seconds, with a buyer, a seller and an item.
 pub struct Shop {
     pub launcher: Launcher,
-    pub file: ClusterFile,
+    pub file: ClusterConfig,
     pub buyer: BuyerClient,
     pub item: ItemId,
     home: tempfile::TempDir,

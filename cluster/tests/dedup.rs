@@ -6,8 +6,8 @@ use agora_clients::{BuyerClient, SellerClient};
 use agora_db_client::{Database, Options, Product, Schema};
 use agora_machine::CLUSTER_VERSION;
 use agora_proto::common::{Code, Idempotency};
-use agora_proto::product::{Command, RemoveItem, command};
 use agora_proto::system::Sequence;
+use agora_proto::v1::product::{Command, RemoveItem, command};
 use futures::{StreamExt, stream};
 use serde_json::json;
 
@@ -104,8 +104,8 @@ async fn only_the_user_who_fills_the_table_gets_429() {
     let heavy: SellerClient = sign_up(&file.seller, "heavy").await;
     let light: SellerClient = sign_up(&file.seller, "light").await;
 
-    let nodes = vec![(file.product[0].name.clone(), file.product[0].address)];
-    let database = Database::<Product>::connect(nodes, Options::default());
+    let nodes = vec![(file.product[0].name.clone(), file.product[0].address.clone())];
+    let database = Database::<Product>::new(nodes, Options::default(), Default::default());
     let remove_nothing = async |key: u32| {
         let body = command::Body::RemoveItem(RemoveItem { seller_id: 1, item: "9-9".parse().ok() });
         let idempotency = Some(Idempotency::new("test", &key.to_be_bytes(), &[]));
@@ -117,7 +117,7 @@ async fn only_the_user_who_fills_the_table_gets_429() {
     assert_eq!((codes[0], codes[11_999]), (Code::ItemNotFound, Code::RateLimited));
 
     // The client library would retry it until its deadline.
-    let listing = reqwest::Client::new().post(file.url(file.seller[0].address) + "/v1/items");
+    let listing = reqwest::Client::new().post(file.url(&file.seller[0].address) + "/v1/items");
     let listing = listing.bearer_auth(heavy.token().unwrap()).header("Idempotency-Key", "k");
     let refused = answered(listing.json(&lamp("A", 1))).await;
     assert_eq!(refused.status(), 429);

@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use agora_cluster::{Ports, StartOptions};
-use agora_process::ClusterFile;
+use agora_admin::Ports;
+use agora_launcher::StartOptions;
+use agora_runtime::ClusterConfig;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384};
 
 use crate::common::*;
 
-fn init(home: &Path) -> ClusterFile {
+fn init(home: &Path) -> ClusterConfig {
     toml::from_str(&run_in(home, &format!("init --tls {}/tls", home.display())).1).unwrap()
 }
 
@@ -30,12 +31,12 @@ fn the_standard_cluster_starts_on_one_core_with_slow_keys() {
     let home = tempfile::tempdir().unwrap();
     let mut options = StartOptions::standard(home.path().join("data"), Ports::Free).unwrap();
     fs::create_dir(home.path().join("tls")).unwrap();
-    for (_, name, _) in options.file.processes() {
+    for (_, name, _) in options.config.processes() {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         fs::write(home.path().join(format!("tls/{name}.key")), key.serialize_pem()).unwrap();
     }
-    options.file.tls = init(home.path()).tls;
-    let config = write(&options.file, home.path());
+    options.config.tls = init(home.path()).tls;
+    let config = write(&options.config, home.path());
     // Processes inherit this thread's affinity.
     let mut core = nix::sched::CpuSet::new();
     core.set(nix::sched::sched_getcpu().unwrap()).unwrap();

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use agora_clients::{BuyerClient, SellerClient};
-use agora_cluster::network::{Cut, Direction, Flow, Gray, Network};
-use agora_cluster::{Cluster, StartOptions};
+use agora_launcher::StartOptions;
+use agora_workload::network::{Cut, Direction, Flow, Gray};
+use agora_workload::{Callers, Proxies};
 
 use crate::common::*;
 use crate::market::{card, lamp, sign_up};
@@ -99,9 +100,9 @@ async fn a_broken_link_is_reported_as_degraded() {
     let home = tempfile::tempdir().unwrap();
     let (home, file) = (home.path(), small_cluster_of(3, 3, &home.path().join("data")));
     write(&file, home);
-    let (network, views) = Network::within_groups(&file).await.unwrap();
-    let options = StartOptions { views, program: Some(PROGRAM.into()), ..StartOptions::from_file(file) };
-    let cluster = Cluster::start(options).await.unwrap();
+    let Proxies { network, views, .. } = Proxies::start(&file, Callers::Groups).await.unwrap();
+    let options = StartOptions { views, program: Some(PROGRAM.into()), ..StartOptions::new(file) };
+    let cluster = options.start().await.unwrap();
     let health_is =
         |code| until(&format!("health {code}"), || run_in(home, "health --config small.toml").0 == code);
     for role in ["customer", "product"] {
@@ -172,7 +173,7 @@ async fn a_filling_product_disk_is_a_warning_and_then_stops_only_the_sellers() {
     disk.nearly_fill(5 << 20);
     until_health(1, "refusing new work");
     let change =
-        reqwest::Client::new().patch(format!("{}/v1/items/{item}", file.url(file.seller[0].address)));
+        reqwest::Client::new().patch(format!("{}/v1/items/{item}", file.url(&file.seller[0].address)));
     let change = change.bearer_auth(seller.token().unwrap()).header("Idempotency-Key", "k");
     let change = change.json(&serde_json::json!({"price": "1.00"}));
     let refused = change.try_clone().unwrap().send().await.unwrap();
@@ -223,4 +224,26 @@ async fn nodes_without_directories_are_backed_up_and_replaced() {
     assert!(run_in(home, "restore shop.bak --check").1.contains("items: 1"));
     replace(&["product-1"], &file.data);
     seller.register_item(&lamp("another", 9)).await.unwrap();
+}
+
+#[test]
+fn another_payment_service_counts_as_healthy() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = crate::common::small_cluster_of(1, 1, &directory.path().join("data"));
+    let bank = std::net::TcpListener::bind(file.financial.members[0].address.to_string()).unwrap();
+    std::thread::spawn(move || {
+        for mut caller in bank.incoming().flatten() {
+            std::thread::spawn(move || {
+                let mut request = [0; 4096];
+                let length = std::io::Read::read(&mut caller, &mut request)?;
+                let status =
+                    if request[..length].starts_with(b"GET /healthz ") { "200 OK" } else { "404 Not Found" };
+                let response = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+                std::io::Write::write_all(&mut caller, response.as_bytes())
+            });
+        }
+    });
+    let _shop =
+        crate::common::serve(&file, directory.path(), |role, _| role != agora_runtime::Role::Financial);
+    until_health(directory.path(), "--config small.toml", 0, &[]);
 }

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
-use agora_process::{ClusterFile, FreePorts, Role};
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Store};
+use agora_runtime::{ClusterConfig, FreePorts, Role};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -19,7 +19,7 @@ use crate::market::{PASSWORD, card, lamp, sign_up};
 struct Shop {
     launcher: Launcher,
     home: TempDir,
-    file: ClusterFile,
+    file: ClusterConfig,
     seller: SellerClient,
     buyer: BuyerClient,
     lamp: ItemId,
@@ -83,13 +83,13 @@ impl Shop {
     }
 
     fn get_lamp(&self) -> reqwest::RequestBuilder {
-        let url = format!("{}/v1/items/{}", self.file.url(self.file.buyer[0].address), self.lamp);
+        let url = format!("{}/v1/items/{}", self.file.url(&self.file.buyer[0].address), self.lamp);
         reqwest::Client::new().get(url).bearer_auth(self.buyer.token().unwrap())
     }
 
     /// The product database's generation and progress, as this store has recorded them.
     async fn recorded_by(&self, role: Role) -> (u64, u64) {
-        let channel = tonic::transport::Endpoint::new(self.file.url(self.file.endpoints(role)[0].address));
+        let channel = tonic::transport::Endpoint::new(self.file.url(&self.file.endpoints(role)[0].address));
         let described =
             ShopClient::new(channel.unwrap().connect_lazy()).describe(DescribeRequest::default()).await;
         let record = described.unwrap().into_inner().record.unwrap();
@@ -109,7 +109,7 @@ impl Shop {
 async fn an_emptied_customer_database_serves_nobody_and_then_reuses_no_id() {
     let mut shop = Shop::open(3, 1).await;
     shop.lose(Role::Customer);
-    let request = reqwest::Client::new().post(shop.file.url(shop.file.seller[0].address) + "/v1/sellers");
+    let request = reqwest::Client::new().post(shop.file.url(&shop.file.seller[0].address) + "/v1/sellers");
     let account = json!({ "username": "eve", "password": PASSWORD, "display_name": "Eve" });
     assert_eq!(request.json(&account).send().await.unwrap().status(), 503);
 
@@ -186,7 +186,7 @@ async fn a_removed_ledger_member_that_starts_empty_is_not_made_a_second_ledger()
     remove("financial", &shop.file.data);
     // Its machine has the first cluster file, in which it is the whole ledger.
     let machine = tempfile::tempdir().unwrap();
-    write(&ClusterFile { data: machine.path().join("data"), ..shop.file.clone() }, machine.path());
+    write(&ClusterConfig { data: machine.path().join("data"), ..shop.file.clone() }, machine.path());
     let _stray =
         Background(command_in(machine.path(), "serve financial --config small.toml").spawn().unwrap());
     let health =
@@ -252,7 +252,7 @@ async fn health_warns_while_a_store_cannot_reach_another() {
     shop.run("kill product-1", 0, "");
     // Its own machine has a file with a wrong address.
     let (mut wrong, mut ports) = (shop.file.clone(), FreePorts::claim(1).unwrap());
-    wrong.customer[0].address = ports.next().unwrap();
+    wrong.customer[0].address = ports.next().unwrap().into();
     fs::write(shop.home.path().join("wrong.toml"), wrong.to_toml().unwrap()).unwrap();
     let node =
         Background(command_in(shop.home.path(), "serve product-1 --config wrong.toml").spawn().unwrap());

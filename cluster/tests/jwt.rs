@@ -1,7 +1,7 @@
 //! JWT keys across rotations and restores, with two buyer frontends that keep running.
 
 use agora_clients::BuyerClient;
-use agora_process::{ClusterFile, Endpoint, FreePorts};
+use agora_runtime::{ClusterConfig, Endpoint, FreePorts};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -12,7 +12,7 @@ use crate::market::{PASSWORD, sign_up};
 struct Shop {
     stores: Vec<Background>,
     frontends: Vec<Background>,
-    file: ClusterFile,
+    file: ClusterConfig,
     runtime: Runtime,
     home: TempDir,
     _ports: FreePorts,
@@ -22,7 +22,11 @@ impl Shop {
     fn start() -> Shop {
         let (home, mut ports) = (tempfile::tempdir().unwrap(), FreePorts::claim(1).unwrap());
         let mut file = small_cluster(&home.path().join("data"));
-        file.buyer.push(Endpoint { name: "buyer-2".into(), address: ports.next().unwrap() });
+        file.buyer.push(Endpoint {
+            tcp: None,
+            name: "buyer-2".into(),
+            address: ports.next().unwrap().into(),
+        });
         write(&file, home.path());
         let runtime = Runtime::new().unwrap();
         let mut shop = Shop { stores: Vec::new(), frontends: Vec::new(), file, runtime, home, _ports: ports };
@@ -56,7 +60,7 @@ impl Shop {
         request: impl Fn(reqwest::Client, String) -> reqwest::RequestBuilder,
     ) -> Value {
         let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        let request = request(http, self.file.url(self.file.buyer[frontend].address));
+        let request = request(http, self.file.url(&self.file.buyer[frontend].address));
         self.runtime.block_on(async { answered(request).await.json().await }).unwrap()
     }
 

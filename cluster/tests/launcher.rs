@@ -6,6 +6,12 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::time::Duration;
 
+use agora_admin::Condition;
+use agora_clients::BuyerClient;
+use agora_clients::model::NewAccount;
+use agora_launcher::{Life, StartOptions};
+use nix::sys::signal::Signal;
+
 use crate::common::{
     Launcher, PROGRAM, TIMEOUT, alive, cluster, done, gone_within, ready, refused, replace, restart, run_in,
     small_cluster, small_cluster_of, small_cluster_with, status_of, text, until, until_frozen, until_refused,
@@ -13,10 +19,6 @@ use crate::common::{
 };
 use crate::market::patient;
 use crate::tool::Tool;
-use agora_clients::BuyerClient;
-use agora_clients::model::NewAccount;
-use agora_cluster::{Cluster, Condition, Life, StartOptions};
-use nix::sys::signal::Signal;
 
 #[test]
 #[ignore = "slow"]
@@ -235,7 +237,7 @@ fn a_taken_port_is_reported_before_anything_starts() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let file = small_cluster(&data);
-    let holder = TcpListener::bind(file.seller[0].address).unwrap();
+    let holder = TcpListener::bind(file.seller[0].address.to_string()).unwrap();
     let config = write(&file, directory.path());
     let printed = refused(&["up", "--config", config.to_str().unwrap()], &data);
     let port = holder.local_addr().unwrap().port();
@@ -253,8 +255,8 @@ fn the_standard_cluster_starts_on_the_ports_that_its_base_gives() {
     // locks the range against concurrent runs of this test. Ranges with foreign listeners are skipped.
     let free = |base: u16| {
         let claim = TcpListener::bind(("127.0.0.1", base)).ok()?;
-        let file = agora_cluster::standard(base, data.into()).unwrap();
-        let is_free = file.processes().all(|(_, _, address)| TcpListener::bind(address).is_ok());
+        let file = agora_admin::addresses::standard(base, data.into()).unwrap();
+        let is_free = file.processes().all(|(_, _, address)| TcpListener::bind(address.to_string()).is_ok());
         is_free.then_some((base, claim))
     };
     let (base, _claim) = (1_500..9_000).step_by(1_300).find_map(free).unwrap();
@@ -318,10 +320,10 @@ fn a_cluster_starts_without_a_corrupt_node_and_replaces_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_library_controls_processes_and_kills_them_on_drop() {
     let directory = tempfile::tempdir().unwrap();
-    let mut options = StartOptions::from_file(small_cluster(directory.path()));
+    let mut options = StartOptions::new(small_cluster(directory.path()));
     options.program = Some(PROGRAM.into());
     options.ready_within = TIMEOUT;
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = options.start().await.unwrap();
     let pid = |name: &str| cluster.watch(name).unwrap().borrow().pid();
     let first = pid("customer-1").unwrap();
     assert_eq!(cluster.kill("customer-sequencer").await.unwrap(), "customer-1");
@@ -330,7 +332,7 @@ async fn the_library_controls_processes_and_kills_them_on_drop() {
     cluster.wait_ready_of(&["customer-1"], TIMEOUT).await.unwrap();
     assert_ne!(pid("customer-1").unwrap(), first);
     cluster.terminate("buyer-1").await.unwrap();
-    let status = cluster.status(agora_cluster::Checksums::Skip).await;
+    let status = cluster.status(agora_admin::Checksums::Skip).await;
     let conditions = status.processes.iter().filter(|process| process.condition == Condition::Dead);
     assert_eq!(conditions.map(|process| process.name.as_str()).collect::<Vec<_>>(), ["buyer-1"]);
     // Only the ledger's size is known without a probe, which may time out.
@@ -346,9 +348,9 @@ async fn the_library_controls_processes_and_kills_them_on_drop() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_does_not_abort_startup() {
     let directory = tempfile::tempdir().unwrap();
-    let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));
+    let mut options = StartOptions::new(small_cluster_of(1, 3, directory.path()));
     options.program = Some(PROGRAM.into());
-    let cluster = Cluster::begin(&options).await.unwrap();
+    let cluster = options.begin().await.unwrap();
     let nodes = ["product-1", "product-2", "product-3"];
     for node in nodes {
         cluster.pause(node).await.unwrap();
@@ -370,10 +372,10 @@ async fn a_rolling_restart_does_not_abort_startup() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alias_resumes_or_restarts_the_process_that_it_stopped() {
     let directory = tempfile::tempdir().unwrap();
-    let mut options = StartOptions::from_file(small_cluster_of(1, 3, directory.path()));
+    let mut options = StartOptions::new(small_cluster_of(1, 3, directory.path()));
     options.program = Some(PROGRAM.into());
     options.ready_within = TIMEOUT;
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = options.start().await.unwrap();
     let another_leads = async |than: &str| {
         while !matches!(cluster.resolve("product-leader").await, Ok(leader) if leader != than) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -404,12 +406,12 @@ async fn an_alias_resumes_or_restarts_the_process_that_it_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_consoles_audit_works_in_a_program_that_is_not_the_clusters_executable() {
     let directory = tempfile::tempdir().unwrap();
-    let mut options = StartOptions::from_file(small_cluster(directory.path()));
+    let mut options = StartOptions::new(small_cluster(directory.path()));
     (options.program, options.ready_within) = (Some(PROGRAM.into()), TIMEOUT);
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = options.start().await.unwrap();
     let finding = agora_console::Launcher::audit(&cluster).await.unwrap();
     assert_eq!((finding.passed, finding.detail.as_str()), (true, "0 purchases, 0 units sold"));
-    std::fs::remove_file(cluster.file().data.join("cluster.toml")).unwrap();
+    std::fs::remove_file(cluster.config().data.join("cluster.toml")).unwrap();
     let error = agora_console::Launcher::audit(&cluster).await.unwrap_err().to_string();
     assert!(error.starts_with("can't read the cluster file"), "{error}");
     cluster.stop().await;
@@ -420,7 +422,7 @@ fn the_consoles_audit_stops_when_its_launcher_is_gone() {
     let directory = tempfile::tempdir().unwrap();
     let never_started = write(&small_cluster(&directory.path().join("data")), directory.path());
     let mut audit = std::process::Command::new(PROGRAM);
-    audit.arg0(agora_launcher::internal::AUDIT_PROGRAM).env(agora_process::LIFELINE_VARIABLE, "1");
+    audit.arg0(agora_launcher::AUDIT_PROGRAM).env(agora_runtime::LIFELINE_VARIABLE, "1");
     audit.args(["audit", "--timeout", "1m", "--config"]).arg(never_started);
     // A tool's standard input is at its end, as an orphan's is.
     assert_eq!(Tool::start(audit).wait_for_clean_exit(), Some(130));

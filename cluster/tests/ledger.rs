@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
-use agora_frontends::ledger_dump;
 use agora_frontends::payment::{Card, Payment, PaymentClient};
-use agora_process::{ClusterFile, Role};
+use agora_proto::financial::SNAPSHOT_PATH;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, HEADER, Wanted};
+use agora_runtime::{ClusterConfig, Role};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -19,13 +19,13 @@ use tokio_util::sync::CancellationToken;
 use crate::common::*;
 use crate::market::{PATIENT_PAYMENTS, card, lamp, log_in, sign_up};
 
-fn shop(data: &Path) -> ClusterFile {
+fn shop(data: &Path) -> ClusterConfig {
     let mut file = small_cluster(data);
     file.financial.approval_rate = 1.0;
     file
 }
 
-async fn open_shop(file: &ClusterFile) -> (BuyerClient, ItemId) {
+async fn open_shop(file: &ClusterConfig) -> (BuyerClient, ItemId) {
     let seller: SellerClient = sign_up(&file.seller, "mina").await;
     let item = seller.register_item(&lamp("lamp", 1_000_000)).await.unwrap().item_id;
     (sign_up(&file.buyer, "ada").await, item)
@@ -128,8 +128,8 @@ async fn a_lone_ledger_grows_and_then_survives_the_loss_of_each_member() {
     drop(launcher);
     done(&["restore", backup.to_str().unwrap()], &restored);
     let _launcher = Launcher::start(&["--data", restored.to_str().unwrap()]);
-    let members = ClusterFile::read(&restored.join("cluster.toml")).unwrap().members(Role::Financial);
-    assert_eq!(members.into_keys().collect::<Vec<_>>(), [1, 2, 3]);
+    let written = ClusterConfig::read(&restored.join("cluster.toml")).unwrap();
+    assert_eq!(written.members(Role::Financial).into_keys().collect::<Vec<_>>(), [1, 2, 3]);
     buy(&log_in(&file.buyer, "ada").await, item).await;
     assert_eq!(audited_purchases(&restored), bought + 1);
     until_replicas_agree("financial", 3, &restored);
@@ -159,10 +159,10 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     let card = serde_json::json!({
         "card": { "name": "Ada", "number": "4111111111111111", "expiry": "12/2040", "security_code": "737" }
     });
-    let purchase = reqwest::Client::new().post(file.url(file.buyer[0].address) + "/v1/purchases");
+    let purchase = reqwest::Client::new().post(file.url(&file.buyer[0].address) + "/v1/purchases");
     let response = purchase.bearer_auth(buyer.token().unwrap()).json(&card).send().await.unwrap();
     assert_eq!(response.status(), 503);
-    let url = file.url(file.financial.address);
+    let url = file.url(&file.financial.members[0].address);
     let mut ledger = ShopClient::new(tonic::transport::Endpoint::new(url.clone()).unwrap().connect_lazy());
     let wanted = Wanted::Rebuild(ledger.describe(DescribeRequest::default()).await.unwrap().get_ref().group);
     let totals = reqwest::Client::new().get(url + "/ledger").header(HEADER, wanted.to_header().unwrap());
@@ -225,9 +225,9 @@ async fn recovery_voids_the_charge_of_an_aborted_purchase() {
     let (buyer, item) = open_shop(&file).await;
     buyer.add_to_cart(item, 1).await.unwrap();
     buyer.purchase(&card()).await.unwrap_err();
-    let url = file.url(file.financial.address);
-    let snapshot = reqwest::get(url.clone() + ledger_dump::PATH).await.unwrap().bytes().await.unwrap();
-    let aborted = ledger_dump::read(&snapshot[..]).next().unwrap().unwrap().transaction_id;
+    let url = file.url(&file.financial.members[0].address);
+    let snapshot = reqwest::get(url.clone() + SNAPSHOT_PATH).await.unwrap().bytes().await.unwrap();
+    let aborted = agora_ledger::snapshot::read(&snapshot[..]).next().unwrap().unwrap().transaction_id;
 
     // A ledger in which that purchase is charged, as if its void were lost.
     done(&["kill", "financial"], &file.data);
@@ -274,9 +274,9 @@ fn members_that_the_file_lists_beside_an_existing_ledger_are_added() {
 fn init_replicates_the_ledger_across_three_hosts() {
     let members = |words: &str| {
         let printed = command_in(Path::new("."), words).output().unwrap().stdout;
-        let members =
-            ClusterFile::parse_toml(&text(&printed)).unwrap().endpoints(Role::Financial).into_iter();
-        members.map(|it| format!("{} {}", it.name, it.host_port())).collect::<Vec<_>>().join(", ")
+        let file = ClusterConfig::parse_toml(&text(&printed)).unwrap();
+        let members = file.endpoints(Role::Financial).iter();
+        members.map(|it| format!("{} {}", it.name, it.address)).collect::<Vec<_>>().join(", ")
     };
     assert_eq!(members("init --host a --host b"), "financial a:8000");
     assert_eq!(

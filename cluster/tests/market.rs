@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use agora_clients::model::{Card, Condition, NewAccount, NewItem};
 use agora_clients::{Cents, Client, ClientOptions, Role};
 use agora_frontends::payment::PaymentTimeouts;
-use agora_process::{ClusterFile, Endpoint};
+use agora_runtime::{ClusterConfig, Endpoint};
 
 use crate::common::{TIMEOUT, processes, until};
 
@@ -49,7 +49,7 @@ pub fn now_ms() -> i64 {
 }
 
 /// Sets the clocks of all database nodes ahead. Needs the feature `sabotage`.
-pub fn set_clocks(file: &ClusterFile, ahead_ms: i64) {
+pub fn set_clocks(file: &ClusterConfig, ahead_ms: i64) {
     let directory = file.data.join("sabotage");
     std::fs::create_dir_all(&directory).unwrap();
     for node in file.customer.iter().chain(&file.product) {
@@ -58,7 +58,7 @@ pub fn set_clocks(file: &ClusterFile, ahead_ms: i64) {
 }
 
 /// Waits until every database node has this cluster version in force.
-pub fn until_version(file: &ClusterFile, version: u32) {
+pub fn until_version(file: &ClusterConfig, version: u32) {
     until(&format!("cluster version {version}"), || {
         let nodes = processes(&file.data).into_iter().filter(|node| node["cluster_version"] == version);
         nodes.count() == file.customer.len() + file.product.len()

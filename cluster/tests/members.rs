@@ -7,18 +7,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use agora_clients::model::{Condition, NewAccount, NewItem, Page};
+use agora_clients::{Cents, ItemId, SellerClient};
+use agora_machine::CLUSTER_VERSION;
+use agora_runtime::ClusterConfig;
+use agora_storage::{Directory, Identity, KeyValue};
+use nix::sys::signal::Signal;
+
 use crate::common::{
     Launcher, PROGRAM, TIMEOUT, cluster, done, processes, ready, refused, remove, replace, restart, run_in,
     small_cluster_of, status_of, text, until, until_file_has, until_health, until_refused,
     until_replicas_agree, until_some, write,
 };
 use crate::market::{patient, until_version};
-use agora_clients::model::{Condition, NewAccount, NewItem, Page};
-use agora_clients::{Cents, ItemId, SellerClient};
-use agora_machine::CLUSTER_VERSION;
-use agora_process::ClusterFile;
-use agora_storage::{Directory, Identity, KeyValue};
-use nix::sys::signal::Signal;
 
 /// A seller that keeps adding one unit to an item and reading the quantity back.
 struct Load {
@@ -138,7 +139,7 @@ fn a_product_node_is_added_and_the_leader_removed_under_load_and_nothing_is_lost
     launcher.signal(Signal::SIGTERM);
     assert_eq!(launcher.ended(), Some(0));
     let mut again = Launcher::up(&config);
-    let names: Vec<String> = ClusterFile::read(&data.join("cluster.toml"))
+    let names: Vec<String> = ClusterConfig::read(&data.join("cluster.toml"))
         .unwrap()
         .product
         .into_iter()
@@ -222,29 +223,11 @@ fn two_removals_at_once_both_reach_the_file_and_a_stale_file_is_noticed() {
             scope.spawn(move || until(&words, || run_in(elsewhere, &words).0 == 0));
         }
     });
-    assert_eq!(ClusterFile::read(&config).unwrap().product, file.product[..3]);
+    assert_eq!(ClusterConfig::read(&config).unwrap().product, file.product[..3]);
     done(&["kill", "product-5"], &directory.path().join("data"));
     let health =
         until_health(directory.path(), "--data data", 1, &["product-4, product-5: removed from its group"]);
     assert!(!health.contains("restart"), "{health}");
-}
-
-#[test]
-fn a_customer_node_is_not_listed_while_the_cluster_can_be_rolled_back() {
-    let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut file = small_cluster_of(1, 1, &directory.path().join("data"));
-    file.log.max_cluster_version = Some(6);
-    let _launcher = Launcher::up(&write(&file, directory.path()));
-    file.data = elsewhere.path().join("data");
-    let config = write(&file, elsewhere.path());
-    let before = std::fs::read(&config).unwrap();
-    let mut add = Command::new(PROGRAM);
-    add.args(["add-node", "customer", "--address", "127.0.0.1:1", "--config"]).arg(&config);
-    until("it names the version", || {
-        let why = text(&add.output().unwrap().stderr);
-        assert_eq!(std::fs::read(&config).unwrap(), before, "{why}");
-        why.contains("needs cluster version 7")
-    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! stale instance is harmless.
 
 use std::fs::File;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -11,19 +11,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use agora_clients::model::{Condition, NewAccount, NewItem};
+use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
+use agora_net::HostPort;
+use agora_runtime::ClusterConfig;
+use nix::sys::signal::Signal;
+
 use crate::common::{
     Launcher, PROGRAM, cluster, done, ready, refused, replace, restart, small_cluster, small_cluster_of,
     status_of, text, until, until_file_has, until_refused, until_replicas_agree, write,
 };
 use crate::market::patient;
-use agora_clients::model::{Condition, NewAccount, NewItem};
-use agora_clients::{BuyerClient, Cents, ItemId, SellerClient};
-use agora_process::ClusterFile;
-use nix::sys::signal::Signal;
 
 /// A reserved local address.
-fn free_address() -> SocketAddr {
-    small_cluster(Path::new("nowhere")).customer[0].address
+fn free_address() -> HostPort {
+    small_cluster(Path::new("nowhere")).customer[0].address.clone()
 }
 
 /// A customer node outside this launcher, as if on another machine.
@@ -133,7 +135,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     let refuses_move = |name: &str, address: &str, why: &str| {
         until_refused(&["replace-node", name, "--address", address], &data, why)
     };
-    let (taken, other) = (TcpListener::bind("127.0.0.1:0").unwrap(), file.customer[2].address);
+    let (taken, other) = (TcpListener::bind("127.0.0.1:0").unwrap(), file.customer[2].address.clone());
     let taken = taken.local_addr().map(|address| (address, taken)).unwrap();
     refuses_move("customer-2", &taken.0.to_string(), "is taken, and customer-2 needs it");
     refuses_move("customer-2", &other.to_string(), "is the address of customer-3");
@@ -158,8 +160,8 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     assert_ne!(before["disk"], after["disk"]);
     assert_eq!(after["seats"][1], after["disk"]);
     assert!(data.join("customer-2.replaced-1").is_dir());
-    let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
-    assert_eq!((written.customer[1].address, written.moves_of("customer-2")), (new, 1));
+    let written = ClusterConfig::read(&data.join("cluster.toml")).unwrap();
+    assert_eq!((&written.customer[1].address, written.moves_of("customer-2")), (&new, 1));
     load.assert_progress();
     until_file_has(&data.join("logs/buyer-1.log"), "a node has moved");
     assert_quorum_without(["customer-4", "customer-5"], &load, &data);
@@ -175,7 +177,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     let (elsewhere, old_file) = (directory.path().join("elsewhere"), directory.path().join("old.toml"));
     std::fs::create_dir(&elsewhere).unwrap();
     std::fs::rename(data.join("customer-2.replaced-1"), elsewhere.join("customer-2")).unwrap();
-    let old = ClusterFile { data: elsewhere, ..file };
+    let old = ClusterConfig { data: elsewhere, ..file };
     std::fs::write(&old_file, old.to_toml().unwrap()).unwrap();
     let log = directory.path().join("old.log");
     let _stale = Foreign::start("customer-2", &old_file, &log);
@@ -216,15 +218,15 @@ fn a_customer_node_moves_to_another_machine_and_back() {
     // It never started there, so move it back.
     let back = file.customer[1].address.to_string();
     assert!(replace(&["customer-2", "--address", &back], &data).contains("and rejoined"));
-    let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
+    let written = ClusterConfig::read(&data.join("cluster.toml")).unwrap();
     assert_eq!(written.moves_of("customer-2"), 2);
 
     // This launcher discovers a move that another one made.
     done(&["kill", "customer-2"], &data);
     let (new, other_file) = (free_address(), directory.path().join("other.toml"));
     std::fs::create_dir(directory.path().join("other")).unwrap();
-    let other = ClusterFile { data: directory.path().join("other"), ..written };
-    let other = other.with_moved_node("customer-2", new, 3);
+    let other = ClusterConfig { data: directory.path().join("other"), ..written };
+    let other = other.with_moved_node("customer-2", &new, 3);
     std::fs::write(&other_file, other.to_toml().unwrap()).unwrap();
     let _foreign = Foreign::start("customer-2", &other_file, &directory.path().join("other.log"));
     let is_there = || {
@@ -278,11 +280,11 @@ fn moving_a_product_node_adds_one_member_and_removes_the_other() {
         printed.contains(&format!("product-4: added as a voter at {new}, replacing product-2")),
         "{printed}"
     );
-    let written = ClusterFile::read(&data.join("cluster.toml")).unwrap();
+    let written = ClusterConfig::read(&data.join("cluster.toml")).unwrap();
     let names: Vec<_> = written.product.iter().map(|node| node.name.as_str()).collect();
     assert_eq!(
-        (names.as_slice(), written.product[2].address),
-        (&["product-1", "product-3", "product-4"][..], new)
+        (names.as_slice(), &written.product[2].address),
+        (&["product-1", "product-3", "product-4"][..], &new)
     );
     done(&["kill", "product-1"], &data);
     load.assert_progress();

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_clients::{BuyerClient, SellerClient};
-use agora_net::Address;
-use agora_process::FreePorts;
+use agora_runtime::FreePorts;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use parking_lot::Mutex;
@@ -32,9 +31,8 @@ fn metrics_and_health_checks_follow_the_cluster() {
     let (home, runtime, mut ports) =
         (tempfile::tempdir().unwrap(), Runtime::new().unwrap(), FreePorts::claim(3).unwrap());
     let mut file = small_cluster_of(3, 3, &home.path().join("data"));
-    file.metrics = ["buyer-1", "customer-1", "financial"]
-        .map(|name| (name.into(), Address(ports.next().unwrap())))
-        .into();
+    file.metrics =
+        ["buyer-1", "customer-1", "financial"].map(|name| (name.into(), ports.next().unwrap().into())).into();
     let launcher = Launcher::up(&write(&file, home.path()));
     let get = |url: &str| {
         runtime.block_on(async { http().get(url).send().await?.error_for_status()?.text().await })
@@ -85,7 +83,7 @@ fn metrics_and_health_checks_follow_the_cluster() {
     });
 
     let node = file.product.iter().find(|node| !dead.contains(&node.name)).unwrap();
-    let channel = runtime.block_on(agora_net::endpoint(Address(node.address)).unwrap().connect()).unwrap();
+    let channel = runtime.block_on(node.address.endpoint().unwrap().connect()).unwrap();
     let health = || {
         runtime
             .block_on(HealthClient::new(channel.clone()).check(HealthCheckRequest::default()))
@@ -140,7 +138,7 @@ async fn one_trace_follows_a_purchase_to_both_databases_and_the_bank() {
     let (seller, buyer): (SellerClient, BuyerClient) =
         (sign_up(&file.seller, "s").await, sign_up(&file.buyer, "b").await);
     buyer.add_to_cart(seller.register_item(&lamp("Lamp", 1)).await.unwrap().item_id, 1).await.unwrap();
-    let (url, trace, token) = (file.url(file.buyer[0].address), "ab".repeat(16), buyer.token().unwrap());
+    let (url, trace, token) = (file.url(&file.buyer[0].address), "ab".repeat(16), buyer.token().unwrap());
     let purchase =
         http().post(format!("{url}/v1/purchases")).bearer_auth(&token).header("idempotency-key", "k");
     let purchase = purchase.header("traceparent", format!("00-{trace}-{}-01", "cd".repeat(8)));

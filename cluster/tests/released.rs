@@ -24,6 +24,10 @@
 //! - `old/` has copies of two nodes from before that scrub. Their peers have seen later stamps of them.
 //! - `shop.jsonl` has the shop's id, and the cursor at the end of mina's feed.
 //!
+//! Those of 407d57e were made in the same four steps, by its test build. Their rounds also buy with expected lines and
+//! a saved cart's version, and correct a tracking note. noor's password was reset. Between the rounds, a node repaired
+//! itself after a flipped bit: customer-2 with the WAL in files, and product-2 with the one in sled.
+//!
 //! They were packed with `tar --sparse`, because each history store preallocates 64 MiB. The recorded keys, events
 //! and JWT keys do not expire as the archives age, because downtime counts for at most 15 minutes. The nodes of
 //! d048094 start with a scrub once theirs is overdue.
@@ -32,16 +36,16 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use agora_clients::model::{EventKind, EventStart};
+use agora_clients::model::{DetailedSale, EventKind, EventStart, Page};
 use agora_clients::{BuyerClient, SellerClient};
-use agora_cluster::StartOptions;
+use agora_launcher::StartOptions;
 use agora_machine::CLUSTER_VERSION;
-use agora_process::{ClusterFile, LogStore};
+use agora_runtime::{ClusterConfig, LogStore};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::common::{
-    Background, Launcher, answered, command_in, done, processes, small_cluster_of, until,
+    Launcher, answered, command_in, done, processes, run_in, serve, small_cluster_of, until, until_health,
     until_replicas_agree, write,
 };
 use crate::market::{card, log_in, set_clocks};
@@ -70,6 +74,7 @@ const RELEASE_DCEEEBC: Release = Release {
 };
 const RELEASE_D048094: Release =
     Release { commit: "d048094", has_identity_and_events: true, ..RELEASE_DCEEEBC };
+const RELEASE_407D57E: Release = Release { commit: "407d57e", ..RELEASE_D048094 };
 
 /// What the cluster starts from.
 #[derive(Clone, Copy)]
@@ -89,12 +94,12 @@ impl Release {
     }
 
     /// The processes that wrote the fixtures, on free ports.
-    fn cluster(&self, data: &Path) -> ClusterFile {
-        let mut options = StartOptions::from_file(small_cluster_of(3, 3, data));
+    fn cluster(&self, data: &Path) -> ClusterConfig {
+        let mut options = StartOptions::new(small_cluster_of(3, 3, data));
         if self.has_replicated_ledger {
             options.replicate_ledger();
         }
-        options.file
+        options.config
     }
 }
 
@@ -130,7 +135,7 @@ async fn send(call: &Value, frontend: &str, token: &str) -> (u16, Value) {
     (response.status().as_u16(), response.json().await.unwrap())
 }
 
-async fn replay(calls: &[Value], file: &ClusterFile) {
+async fn replay(calls: &[Value], file: &ClusterConfig) {
     for user in ["mina", "noor", "ada"] {
         let mut calls = calls.iter().filter(|call| call["user"] == user).peekable();
         let (frontends, token) = match (user, calls.peek()) {
@@ -139,7 +144,7 @@ async fn replay(calls: &[Value], file: &ClusterFile) {
             _ => (&file.seller, SellerClient::token(&log_in(&file.seller, user).await)),
         };
         for call in calls {
-            let (status, body) = send(call, &file.url(frontends[0].address), token.as_ref().unwrap()).await;
+            let (status, body) = send(call, &file.url(&frontends[0].address), token.as_ref().unwrap()).await;
             let is_same = call["status"] == status && extends(&body, &call["response"]);
             assert!(is_same, "{status} {body} for {call}");
         }
@@ -158,7 +163,7 @@ async fn refund_old_sale(frontend: &str, token: &str, lines: &[Value]) {
 }
 
 /// Waits until all three stores serve one shop, and returns its id.
-fn shop_id(file: &ClusterFile) -> Value {
+fn shop_id(file: &ClusterConfig) -> Value {
     let mut shops = Vec::new();
     until("all three stores have one identity", || {
         let nodes = processes(&file.data)
@@ -170,7 +175,7 @@ fn shop_id(file: &ClusterFile) -> Value {
     shops.remove(0)
 }
 
-async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &Path, origin: Origin) {
+async fn serves_everything(release: &Release, mut file: ClusterConfig, fixture: &Path, origin: Origin) {
     file.financial.approval_rate = 1.0;
     let _launcher = Launcher::up(&write(&file, fixture));
     // A ledger of one reports no version, so only the two databases are counted.
@@ -187,7 +192,7 @@ async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &P
     let buyer: BuyerClient = log_in(&file.buyer, "ada").await;
     let purchase = buyer.purchase(&card()).await.unwrap().purchase_id;
     let seller: SellerClient = log_in(&file.seller, "mina").await;
-    let frontend = file.url(file.seller[0].address);
+    let frontend = file.url(&file.seller[0].address);
     refund_old_sale(&frontend, &seller.token().unwrap(), &recorded(fixture, "purchases")).await;
     if release.has_identity_and_events {
         let before = recorded(fixture, "shop").remove(0);
@@ -199,6 +204,13 @@ async fn serves_everything(release: &Release, mut file: ClusterFile, fixture: &P
         let events = seller.events(&cursor, None, Duration::ZERO).await.unwrap().events;
         let events = Vec::from_iter(events.iter().map(|event| (event.kind, event.purchase_id == purchase)));
         assert_eq!(events, [(EventKind::Paid, true), (EventKind::Refunded, false)]);
+    }
+    // A sale without details on record shows its item's, for as long as there is one.
+    let sales = async || seller.detailed_sales(None, &Page::default()).await.unwrap().sales;
+    if let Some(oldest) = sales().await.into_iter().rfind(|it| !it.details.sku.is_empty()) {
+        seller.remove_item(oldest.sale.item_id).await.unwrap();
+        let is_same = |it: &DetailedSale| it.sale == oldest.sale && it.details == oldest.details;
+        assert_eq!(sales().await.iter().any(is_same), release.has_identity_and_events);
     }
     done(&["audit"], &file.data);
     until_replicas_agree("customer", 3, &file.data);
@@ -255,6 +267,58 @@ async fn a_backup_of_d048094_restores_whole_as_a_new_shop() {
     backup_restores_whole(&RELEASE_D048094).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn node_directories_of_407d57e_open_whole_as_the_same_shop() {
+    directories_open_whole(&RELEASE_407D57E).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_407d57e_restores_whole_as_a_new_shop() {
+    backup_restores_whole(&RELEASE_407D57E).await;
+}
+
+#[test]
+fn the_repair_of_a_node_of_407d57e_is_on_record() {
+    for (log, name) in [("files", "customer-2"), ("sled", "product-2")] {
+        let fixture = RELEASE_407D57E.unpack(log);
+        assert_eq!(agora_storage::Repair::all(&fixture.path().join("data").join(name)).unwrap().len(), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frontends_wait_for_the_released_cluster_version_and_health_says_how_to_reach_it() {
+    let fixture = RELEASE_D048094.unpack("sled");
+    let (root, mut file) = (fixture.path(), RELEASE_D048094.cluster(&fixture.path().join("data")));
+    file.log.max_cluster_version = Some(10);
+    let _frontends = serve(&file, root, |role, _| !role.is_group());
+    let held = serve(&file, root, |role, _| role.is_group());
+    let advice = "customer database: at cluster version 10, and the frontends wait for 12";
+    let health = until_health(root, "--config small.toml", 2, &[advice, "log.max_cluster_version"]);
+    assert!(!health.contains("buyer-1"), "{health}");
+    let ready = reqwest::get(file.url(&file.buyer[0].address) + "/readyz").await.unwrap();
+    assert_eq!(ready.status(), 503);
+    assert!(ready.text().await.unwrap().contains("is at cluster version 10, and must reach 12"));
+
+    drop(held);
+    file.log.max_cluster_version = None;
+    let _nodes = serve(&file, root, |role, _| role.is_group());
+    until_health(root, "--config small.toml", 0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_an_older_release_upgrades_without_a_member_that_is_lost_for_good() {
+    for release in [&RELEASE_97B8A18, &RELEASE_D048094] {
+        let fixture = release.unpack("sled");
+        let (root, mut file) = (fixture.path(), release.cluster(&fixture.path().join("data")));
+        file.financial.approval_rate = 1.0;
+        let _processes = serve(&file, root, |_, name| !name.ends_with("-3"));
+        until_health(root, "--config small.toml", 1, &["customer-3", "product-3"]);
+        replay(&recorded(root, "calls"), &file).await;
+        log_in::<agora_clients::Buyer>(&file.buyer, "ada").await.purchase(&card()).await.unwrap();
+        assert_eq!(run_in(root, "audit --config small.toml").0, 0);
+    }
+}
+
 /// A node starts afresh if it can't read its stamps, so only the alarm shows that they were read.
 #[test]
 fn stamps_of_d048094_expose_an_old_copy() {
@@ -263,14 +327,13 @@ fn stamps_of_d048094_expose_an_old_copy() {
         let root = fixture.path();
         let mut file = RELEASE_D048094.cluster(&root.join("data"));
         file.log.product = store;
-        write(&file, root);
         let copies = ["customer-3", "product-3"];
         for name in copies {
             std::fs::remove_dir_all(file.data_of(name)).unwrap();
             std::fs::rename(root.join("old").join(name), file.data_of(name)).unwrap();
         }
-        let _nodes = ["customer-1", "customer-3", "product-1", "product-3"].map(|name| {
-            Background(command_in(root, &format!("serve {name} --config small.toml")).spawn().unwrap())
+        let _nodes = serve(&file, root, |_, name| {
+            ["customer-1", "customer-3", "product-1", "product-3"].contains(&name)
         });
         until("the copies, and only they, have the alarm", || {
             let output = command_in(root, "status --json --config small.toml").output().unwrap();

@@ -6,13 +6,14 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use agora_clients::model::{Condition, NewAccount, NewItem};
+use agora_clients::{BuyerClient, Cents, SellerClient};
+use agora_runtime::ClusterConfig;
+use nix::sys::signal::Signal;
+
 use crate::common::{PROGRAM, small_cluster, until, write};
 use crate::market::patient;
 use crate::tool::{Tool, force_shutdown};
-use agora_clients::model::{Condition, NewAccount, NewItem};
-use agora_clients::{BuyerClient, Cents, SellerClient};
-use agora_process::ClusterFile;
-use nix::sys::signal::Signal;
 
 const INTERRUPTED: Option<i32> = Some(130);
 /// How long a stopping frontend waits for requests in flight.
@@ -82,7 +83,7 @@ fn shutdown_drains_requests_in_flight() {
 fn drains_a_request() -> bool {
     let directory = tempfile::tempdir().unwrap();
     let mut tool = up(directory.path());
-    let file = ClusterFile::read(&directory.path().join("small.toml")).unwrap();
+    let file = ClusterConfig::read(&directory.path().join("small.toml")).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut tokens = runtime.block_on(open_shop(&file));
     let slow = tokens.pop().unwrap();
@@ -93,7 +94,8 @@ fn drains_a_request() -> bool {
     let shoppers: Vec<_> = shoppers.collect();
     drop(answered);
     assert_eq!(runtime.block_on(all_were_answered.recv()), None);
-    let (at, body) = (file.buyer[0].address, r#"{"item_id":"1-1","quantity":1}"#);
+    let (at, body) =
+        (file.buyer[0].address.to_string().parse().unwrap(), r#"{"item_id":"1-1","quantity":1}"#);
     let began = Instant::now();
     let mut slow = start_request(at, &slow, body.len());
     tool.signal(Signal::SIGTERM);
@@ -129,7 +131,7 @@ fn start_request(at: SocketAddr, token: &str, length: usize) -> TcpStream {
 }
 
 /// Lists item 1-1, and returns the tokens of four buyers.
-async fn open_shop(file: &ClusterFile) -> Vec<String> {
+async fn open_shop(file: &ClusterConfig) -> Vec<String> {
     let account = |name: &str| NewAccount::new(name, "secret", name);
     let seller = SellerClient::new(vec![file.seller[0].address.to_string()], patient()).unwrap();
     seller.create_account(&account("mina")).await.unwrap();
@@ -213,5 +215,18 @@ fn hangups_end_a_cluster_but_not_under_nohup() {
         let signals =
             if caught { [Signal::SIGHUP, Signal::SIGHUP] } else { [Signal::SIGHUP, Signal::SIGTERM] };
         assert_eq!(tool.signal_twice_at_once(signals), Some(0), "{}", tool.output());
+    }
+}
+
+#[test]
+fn each_launched_process_has_its_own_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = crate::common::small_cluster_of(1, 1, &directory.path().join("data"));
+    let launcher = crate::common::Launcher::up(&crate::common::write(&file, directory.path()));
+    let processes = launcher.ready["processes"].as_array().unwrap();
+    assert_eq!(processes.len(), 5);
+    for process in processes {
+        let shown = std::fs::read_to_string(format!("/proc/{}/comm", process["pid"])).unwrap();
+        assert_eq!(shown.trim(), process["name"]);
     }
 }

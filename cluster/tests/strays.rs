@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use agora_clients::{BuyerClient, ItemId, SellerClient};
-use agora_process::{ClusterFile, Endpoint, FreePorts};
+use agora_runtime::{ClusterConfig, Endpoint, FreePorts};
 use serde_json::Value;
 
 use crate::common::*;
@@ -23,7 +23,7 @@ const LEDGER: Group = ["financial", "financial-2", "financial-3"];
 /// A shop whose groups have grown from one node to three. It runs without a launcher.
 struct Shop {
     processes: BTreeMap<&'static str, Background>,
-    file: ClusterFile,
+    file: ClusterConfig,
     current: PathBuf,
     /// The cluster file from before the growth.
     stale: PathBuf,
@@ -33,7 +33,11 @@ impl Shop {
     fn grow(root: &Path, ports: &mut FreePorts) -> Shop {
         let mut file = small_cluster(&root.join("data"));
         file.financial.approval_rate = 1.0;
-        file.buyer.push(Endpoint { name: "buyer-2".into(), address: ports.next().unwrap() });
+        file.buyer.push(Endpoint {
+            tcp: None,
+            name: "buyer-2".into(),
+            address: ports.next().unwrap().into(),
+        });
         let (stale, current) = (write(&file, root), root.join("current.toml"));
         let mut launcher = Launcher::up(&stale);
         for group in ["customer", "product", "financial"].repeat(2) {
@@ -41,9 +45,9 @@ impl Shop {
         }
         done(&["stop"], &file.data);
         launcher.ended();
-        let file = ClusterFile {
+        let file = ClusterConfig {
             data: file.data.clone(),
-            ..ClusterFile::read(&file.data.join("cluster.toml")).unwrap()
+            ..ClusterConfig::read(&file.data.join("cluster.toml")).unwrap()
         };
         fs::write(&current, file.to_toml().unwrap()).unwrap();
         let mut shop = Shop { processes: BTreeMap::new(), file, current, stale };
@@ -67,9 +71,9 @@ impl Shop {
 
     /// Waits until a process answers with this status and these words.
     async fn until_get(&self, name: &str, path: &str, status: u16, words: &str) {
-        let ledger = self.file.endpoints(agora_process::Role::Financial);
-        let all = [&self.file.customer[..], &self.file.product, &self.file.buyer, &ledger].concat();
-        let url = self.file.url(all.iter().find(|it| it.name == name).unwrap().address) + path;
+        let ledger = self.file.endpoints(agora_runtime::Role::Financial);
+        let all = [&self.file.customer[..], &self.file.product, &self.file.buyer, ledger].concat();
+        let url = self.file.url(&all.iter().find(|it| it.name == name).unwrap().address) + path;
         let (began, mut last) = (Instant::now(), (0, String::new()));
         while last.0 != status || !last.1.contains(words) {
             let log = || fs::read_to_string(self.current.with_file_name(name)).unwrap();

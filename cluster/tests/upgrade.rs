@@ -1,27 +1,32 @@
-//! Upgrades: a full stop from release 70edfea, and rolling ones from then on.
+//! Upgrades: a full stop from release 70edfea, and a cluster version that rises under load.
 
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, Cents, SellerClient};
+use agora_db_client::{Customer, Database, Product};
 use agora_machine::CLUSTER_VERSION;
-use agora_process::{ClusterFile, LogStore};
+use agora_proto::common::{Idempotency, Role};
+use agora_proto::v1::{customer, product};
+use agora_runtime::{ClusterConfig, LogStore};
 use agora_storage::{Directory, Identity};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::{
-    Launcher, cluster, done, restart, small_cluster_of, text, until, until_replicas_agree, write,
+    Launcher, TIMEOUT, cluster, done, restart, serve, small_cluster_of, text, until, until_health,
+    until_replicas_agree, write,
 };
-use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_version};
+use crate::market::{card, lamp, log_in, now_ms, set_clocks, until_version};
 
 /// When the fixtures were written.
 const WRITTEN_MS: i64 = 1_798_532_277_000;
 
 /// Unpacks what 70edfea left after kill -9 of all processes. For "Applied lamp" and then "Unapplied lamp",
 /// mina listed 10 units and ada bought 1 and 2 and voted, with the name as key. Last, ada saved a cart.
-fn unpack(log: &str, file: &ClusterFile) {
+fn unpack(log: &str, file: &ClusterConfig) {
     let archive = format!("{}/tests/fixtures/node-format-10-{log}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     std::fs::create_dir_all(&file.data).unwrap();
     assert!(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&file.data).status().unwrap().success());
@@ -78,6 +83,18 @@ async fn data_of_70edfea_open_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn data_of_70edfea_upgrades_without_a_member_that_is_lost_for_good() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut file = small_cluster_of(3, 3, &directory.path().join("data"));
+    file.financial.approval_rate = 1.0;
+    unpack("sled", &file);
+    let _processes = serve(&file, directory.path(), |_, name| !name.ends_with("-3"));
+    until_health(directory.path(), "--config small.toml", 1, &["customer-3", "product-3"]);
+    let buyer: BuyerClient = log_in(&file.buyer, "ada").await;
+    assert_eq!(buyer.purchase(&card()).await.unwrap().total, Cents(3 * 2490));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     let directory = tempfile::tempdir().unwrap();
@@ -85,17 +102,48 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     // The last version with history in the state store, so that the upgrade migrates it.
     let old_version = 5;
     file.log.max_cluster_version = Some(old_version);
+    // They would not get ready at this version.
+    (file.buyer, file.seller) = Default::default();
     let _launcher = Launcher::up(&write(&file, directory.path()));
-    let seller: SellerClient = sign_up(&file.seller, "mina").await;
-    let buyer: BuyerClient = sign_up(&file.buyer, "ada").await;
-    let item = seller.register_item(&lamp("Lamp", 1)).await.unwrap().item_id;
+    let products: Database<Product> = agora_workload::connect(&file).unwrap();
+    let customers: Database<Customer> = agora_workload::connect(&file).unwrap();
 
     let (rounds, stop) = (Arc::new(AtomicU64::new(0)), CancellationToken::new());
     let counted = Arc::clone(&rounds);
     let load = tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
         for round in 1.. {
-            assert_eq!(seller.update_units(item, 1).await.unwrap().quantity, 1 + round);
-            assert_eq!(u64::from(buyer.add_to_cart(item, 1).await.unwrap().lines[0].quantity), round);
+            // Chosen keys, so that both databases have history to move.
+            let (key, deadline) =
+                (Some(Idempotency::new("test", &u64::to_be_bytes(round), &[])), Instant::now() + TIMEOUT);
+            let item = product::RegisterItem {
+                seller_id: 1,
+                name: "Lamp".into(),
+                condition: product::Condition::New.into(),
+                price_cents: 1,
+                quantity: 1,
+                ..Default::default()
+            };
+            let add = product::Command {
+                idempotency: key.clone(),
+                body: Some(product::command::Body::RegisterItem(item)),
+            };
+            let added = products.execute(&add, deadline).await.unwrap().body;
+            assert!(
+                matches!(&added, Some(product::response::Body::ItemRegistered(it)) if it.quantity == round),
+                "{added:?}"
+            );
+            let [username, display_name, password_hash] = [(); 3].map(|()| format!("user{round}"));
+            let account =
+                customer::CreateAccount { role: Role::Buyer.into(), username, display_name, password_hash };
+            let create = customer::Command {
+                idempotency: key,
+                ..customer::command::Body::CreateAccount(account).into()
+            };
+            let created = customers.execute(&create, deadline).await.unwrap().body;
+            assert!(
+                matches!(&created, Some(customer::response::Body::AccountCreated(it)) if it.user_id == round),
+                "{created:?}"
+            );
             counted.store(round, Ordering::Relaxed);
         }
     }));
@@ -108,14 +156,21 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
 
     file.log.max_cluster_version = None;
     std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
-    for node in ["customer-1", "product-1", "customer-2", "product-2"] {
+    for group in ["customer", "product"] {
         assert_progress();
-        restart(node, &file.data);
-    }
-    for last in ["customer-3", "product-3"] {
-        let held = format!("version {old_version} (upgrade waits for {last})");
-        until(&held, || text(&cluster(&["status"], &file.data).stdout).contains(&held));
-        restart(last, &file.data);
+        restart(&format!("{group}-1"), &file.data);
+        let held = format!("version {old_version} (upgrade waits for {group}-2, {group}-3)");
+        until(&held, || {
+            text(&cluster(&["status"], &file.data).stdout)
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+                .contains(&held)
+        });
+        for number in [2, 3] {
+            assert_progress();
+            restart(&format!("{group}-{number}"), &file.data);
+        }
     }
     until_version(&file, CLUSTER_VERSION);
     assert_progress();

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use agora_machine::{Record, StateMachine};
 use agora_product::ProductDb;
-use agora_proto::internal::TimeUnit::Minutes;
+use agora_proto::TimeUnit::Minutes;
 use agora_storage::StateStore;
 use group::{MEMBERS, addresses, encoded, fill, leader, member, open, setting};
 use items::{CATEGORIES, change, register};

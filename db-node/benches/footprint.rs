@@ -13,12 +13,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database, Options, Product, Schema};
-use agora_process::{ClusterFile, Endpoint, FreePorts, standard_cluster};
 use agora_proto::common::{Idempotency, ItemId, Role};
-use agora_proto::customer::command::Body;
-use agora_proto::customer::{
+use agora_proto::v1::customer::command::Body;
+use agora_proto::v1::customer::{
     self, AddToCart, BeginPurchase, CompletePurchase, CreateAccount, OpenSession, PurchaseLine,
 };
+use agora_runtime::{ClusterConfig, Endpoint, FreePorts};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use rand::SeedableRng;
@@ -36,8 +36,8 @@ async fn main() -> ExitCode {
 
 async fn measure() -> ExitCode {
     let (root, mut ports) = (tempfile::tempdir().expect("a directory"), FreePorts::claim(19).expect("ports"));
-    let mut file = standard_cluster(root.path().into(), || ports.next().expect("a port"));
-    file.keep_only(agora_process::Role::Financial);
+    let mut file = ClusterConfig::standard(root.path().into(), || ports.next().expect("a port").into());
+    file.keep_only(agora_runtime::Role::Financial);
     std::fs::write(file.data_of("cluster.toml"), file.to_toml().expect("TOML")).expect("a file");
 
     let (mut random, mut numbers) = (StdRng::seed_from_u64(1), vec![0; items::CATEGORIES as usize]);
@@ -50,7 +50,7 @@ async fn measure() -> ExitCode {
 
 async fn fill<S: Schema, T>(
     what: &str,
-    file: &ClusterFile,
+    file: &ClusterConfig,
     node: &Endpoint,
     jobs: impl Iterator<Item = T>,
     run: impl AsyncFn(&Database<S>, T),
@@ -59,7 +59,8 @@ async fn fill<S: Schema, T>(
         return;
     }
     let options = Options { only_node: Some(0), ..Options::default() };
-    let database = Database::connect(vec![(node.name.clone(), node.address)], options).patient();
+    let database =
+        Database::new(vec![(node.name.clone(), node.address.clone())], options, Default::default()).patient();
     let program = std::env::var("AGORA_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_db-node").into());
     let mut command = Command::new(program);
     command
@@ -156,7 +157,7 @@ async fn shop(database: &Database<Customer>, user_id: u64) {
         }];
         let add = AddToCart { token_hash: token.clone(), item, quantity: 1, available: Some(1) };
         let begin =
-            BeginPurchase { token_hash: token.clone(), purchase_id: purchase_id.clone(), only_go_on: false };
+            BeginPurchase { token_hash: token.clone(), purchase_id: purchase_id.clone(), resume_only: false };
         let complete =
             CompletePurchase { purchase_id, lines, total_cents: 100, authorization_id: format!("{n:024}") };
         for body in [Body::AddToCart(add), Body::BeginPurchase(begin), Body::CompletePurchase(complete)] {

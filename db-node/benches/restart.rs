@@ -16,7 +16,7 @@ mod nodes;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
+use agora_runtime::Role;
 use market::Market;
 
 const RESTARTS: usize = 5;

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
-use agora_proto::product::Command;
+use agora_proto::v1::product::Command;
+use agora_runtime::Role;
 use futures::FutureExt;
 use futures::future::join_all;
 use market::Market;

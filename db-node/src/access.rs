@@ -1,26 +1,14 @@
 //! Authorization: which certificate role may call which gRPC method, and send which command.
 
-use agora_customer::CustomerDb;
-use agora_net::{Caller, CertRole};
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
-use tonic::Status;
-use tonic::service::Routes;
+use std::sync::Arc;
 
-use crate::args::Kind;
+use agora_machine::Sender;
+use agora_net::{Caller, CertRole, grpc};
+use tonic::service::Routes;
 
 /// Guards all routes of a node whose peers have this role.
 pub(crate) fn guard(routes: axum::Router, peers: CertRole) -> Routes {
-    routes.layer(from_fn_with_state(peers, check)).into()
-}
-
-async fn check(State(peers): State<CertRole>, request: Request, next: Next) -> Response {
-    let caller = request.extensions().get().copied().unwrap_or(Caller::Tls(None));
-    match authorize(caller, request.uri().path(), peers) {
-        Ok(()) => next.run(request).await,
-        Err(why) => Status::permission_denied(why).into_http(),
-    }
+    grpc::guard(routes, Arc::new(move |caller, path| authorize(caller, path, peers)))
 }
 
 fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> {
@@ -48,13 +36,10 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
     }
 }
 
-/// Checks a command for the database of this name.
-pub(crate) fn authorize_command(caller: Caller, database: &str, command: &[u8]) -> Result<(), String> {
-    // Without TLS it need not be decoded.
-    let is_restricted = caller != Caller::Unauthenticated
-        && database == Kind::Customer.name()
-        && CustomerDb::is_operator_command(command);
-    if is_restricted { caller.require(&[CertRole::Admin]) } else { Ok(()) }
+/// Checks a call by its row in the database's table, which is looked up only for a caller that could be refused.
+pub(crate) fn authorize_call(caller: Caller, sender: impl FnOnce() -> Sender) -> Result<(), String> {
+    let is_operator = matches!(caller, Caller::Unauthenticated | Caller::Tls(Some(CertRole::Admin)));
+    if is_operator || sender() == Sender::Frontend { Ok(()) } else { caller.require(&[CertRole::Admin]) }
 }
 
 #[cfg(test)]

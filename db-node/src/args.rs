@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use agora_identity::Store;
-use agora_process::Role;
 use agora_proto::v1::{customer, product};
+use agora_runtime::Role;
 use clap::{Parser, ValueEnum};
 use prost::Message;
 
@@ -68,7 +68,7 @@ impl Kind {
                 let body = product::query::Body::GetTotals(product::GetTotals {});
                 product::Query::from(body).encode_to_vec()
             }
-            Kind::Financial => agora_ledger::call::get_totals().encode_to_vec(),
+            Kind::Financial => agora_ledger::requests::get_totals().encode_to_vec(),
         }
     }
 }

@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use agora_customer::CustomerDb;
 use agora_group::Seed;
 use agora_ledger::Posting;
-use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
-use agora_storage::internal::Repair;
-use agora_storage::{Directory, StorageError};
+use agora_runtime::ClusterConfig;
+use agora_storage::{Directory, Repair, StorageError};
 use anyhow::{Context, anyhow, bail, ensure};
 
 use crate::args::Kind;
@@ -43,12 +42,12 @@ const DEPTH_MAX: usize = 8;
 impl NewShop {
     /// Restores the customer database.
     pub async fn restore_customer(self, config: &ClusterConfig, state: CustomerDb) -> anyhow::Result<()> {
-        restore(Kind::Customer, config, self.within(config).seed(state)).await
+        restore(Kind::Customer, config, self.seed(state)).await
     }
 
     /// Restores the product database.
     pub async fn restore_product(self, config: &ClusterConfig, state: ProductDb) -> anyhow::Result<()> {
-        restore(Kind::Product, config, self.within(config).seed(state)).await
+        restore(Kind::Product, config, self.seed(state)).await
     }
 
     /// Restores the ledger.

@@ -3,8 +3,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use agora_process::LogStore;
-use agora_process::internal::{ClusterConfig, History};
+use agora_runtime::{ClusterConfig, History, LogStore};
 use agora_storage::{Directory, HISTORY_CACHE_BYTES, Identity, Medium, StorageError};
 use anyhow::{Context, anyhow};
 

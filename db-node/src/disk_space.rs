@@ -6,10 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_group::internal::needed_bytes;
-use agora_process::Admission;
+use agora_group::{GroupHandle, needed_bytes};
 use agora_proto::alarm::Kind;
+use agora_runtime::Admission;
 use tokio::sync::watch;
 
 const INTERVAL: Duration = Duration::from_secs(1);

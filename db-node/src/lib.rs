@@ -5,10 +5,10 @@
 //!
 //! - `args`: the command line.
 //! - `node`: the process lifecycle.
-//! - `grpc`, `connections`: the server, and its connection limit.
+//! - [`financial`]: the financial service, which is SOAP in front of a node of the ledger.
 //! - `access`: authorization by certificate role.
 //! - `monitor`, `probes`, `stuck`: the group's status as metrics and health checks.
-//! - [`ledger`]: the node inside the financial service, and the migration of its earlier formats.
+//! - `ledger`: the node inside the financial service, and the migration of its earlier formats.
 //! - `member`: pairs each state machine with its protocol.
 //! - `data`: opens a node's data directory.
 //! - `upkeep`: watches and scrubs it.
@@ -21,12 +21,10 @@
 mod access;
 mod args;
 mod bootstrap;
-mod compat;
-mod connections;
 mod data;
 mod disk_space;
-mod grpc;
-pub mod ledger;
+pub mod financial;
+mod ledger;
 mod member;
 mod monitor;
 mod new_shop;
@@ -44,23 +42,14 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use args::Args;
-pub use compat::{recovery, restore};
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::bootstrap::recover;
-    pub use crate::grpc::serve_recorder;
-    pub use crate::ledger::node::start_ledger;
-    pub use crate::new_shop::NewShop;
-    pub use crate::repair::{Run, supervise};
-}
+pub use bootstrap::recover;
+pub use new_shop::NewShop;
 
 /// Runs a database node until shutdown. `args` is the command line, starting with the program's name.
 ///
-/// Exit codes: as [`agora_process::run_program`].
+/// Exit codes: as [`agora_runtime::run_program`].
 pub fn main(args: Vec<OsString>) -> ExitCode {
-    agora_process::run_program(args, |args: &Args| {
+    agora_runtime::run_program(args, |args: &Args| {
         node::run(args).with_context(|| format!("{} {} failed", args.database.role(), args.name))
     })
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_customer::CustomerDb;
-use agora_group::internal::{
-    Bounds, BroadcastSettings, GroupStatus, LinkFaults, MemberOptions, Peers, Replication, Running, spawn,
+use agora_group::{
+    Bounds, BroadcastSettings, GroupHandle, GroupStatus, LinkFaults, MachineKind, MemberOptions, PeerOptions,
+    Peers, Replication, Reporter, Running, Timing, spawn,
 };
-use agora_group::{GroupHandle, MachineKind, PeerOptions, Reporter, Timing};
 use agora_ledger::Ledger;
 use agora_machine::CLUSTER_VERSION;
 use agora_net::Dialer;
-use agora_process::internal::ClusterConfig;
 use agora_product::ProductDb;
+use agora_runtime::ClusterConfig;
 use agora_storage::Directory;
 use anyhow::Context;
 use tokio::sync::mpsc;
@@ -46,7 +46,7 @@ pub(crate) async fn start(
     let (disk_budget, reported) = tokio::sync::watch::channel(reporter.dedup_budget_bytes);
     spawn(disk_space::watch_room_to_catch_up(path.clone(), group.clone(), retention_limit(kind, config)));
     spawn(disk_space::watch(path, group.clone(), disk_space::budget_limit(&config.admission), disk_budget));
-    spawn(reporter.run_with_disk_budget(group.clone(), reported));
+    spawn(reporter.run(group.clone(), reported));
     Ok((group, running))
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn stand_in() -> GroupHandle {
     let status =
         || GroupStatus { not_ready_because: Some("it can't load its data".into()), ..GroupStatus::default() };
     let (commands, queries) = (mpsc::channel(1).0, mpsc::channel(1).0);
-    GroupHandle::over(|_| Ok(()), commands, queries, Arc::new(status), Arc::new(|_| (0, 0)))
+    GroupHandle::new(|_| Ok(()), commands, queries, Arc::new(status), Arc::new(|_| (0, 0)))
 }
 
 /// The protocol that replicates a database.
@@ -115,7 +115,7 @@ fn timing(config: &ClusterConfig) -> Timing {
 
 /// The most log to keep for an absent member. An operator who has shortened the customer nodes' log means it as a limit.
 fn retention_limit(kind: Kind, config: &ClusterConfig) -> u64 {
-    let (log, default) = (&config.log, agora_process::Log::default());
+    let (log, default) = (&config.log, agora_runtime::Log::default());
     let is_shortened = log.keep_slots < default.keep_slots || log.keep_mebibytes < default.keep_mebibytes;
     if matches!(kind, Kind::Customer) && is_shortened { 0 } else { u64::MAX }
 }

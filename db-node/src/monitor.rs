@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_group::internal::Protocol;
+use agora_group::{GroupHandle, Protocol};
 use agora_storage::Directory;
 use metrics::{counter, gauge};
 use tokio::time::sleep;
@@ -50,7 +49,7 @@ pub(crate) async fn run(group: GroupHandle, size: DiskSize) {
 async fn sample_status(group: &GroupHandle) {
     let (mut last_round, mut last_leader) = (None, None);
     loop {
-        let status = group.published_status();
+        let status = group.status();
         group.alarms().export();
         set("agora_ready", status.not_ready_because.is_none().into());
         set("agora_applied_position", status.applied);

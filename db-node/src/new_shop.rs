@@ -1,11 +1,9 @@
 //! The identity that a restore gives to its stores.
 
 use agora_group::Seed;
+use agora_identity::wire::Wire;
 use agora_identity::{Change, Record, ShopId};
-use agora_identity_wire::Wire;
-use agora_machine::StateMachine;
-use agora_machine::internal::{IDENTITY, shop_command};
-use agora_process::internal::ClusterConfig;
+use agora_machine::{StateMachine, shop_command};
 
 /// The shop that a restore makes of three stores. Its methods create the data directories of all members of a store in
 /// `config`, as a new group, and block. They fail if a directory exists or a disk fails; the caller then removes what
@@ -20,11 +18,6 @@ impl NewShop {
     /// A shop with a new id.
     pub fn random() -> NewShop {
         NewShop(Some(ShopId(rand::random())))
-    }
-
-    /// A cluster whose version is held back must stay readable for builds without identities.
-    pub(crate) fn within(self, config: &ClusterConfig) -> NewShop {
-        NewShop(self.0.filter(|_| config.log.max_cluster_version.is_none_or(|max| max >= IDENTITY)))
     }
 
     /// Replaces the record of the shop that the state comes from.

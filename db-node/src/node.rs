@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_group::internal::{Running, spawn};
+use agora_group::{GroupHandle, Running, spawn};
+use agora_net::grpc::{Grpc, PREFACE_TIMEOUT, connections, secured};
 use agora_net::{Acceptor, Credentials, Dialer};
-use agora_process::internal::{ClusterConfig, bind_server};
+use agora_runtime::{ClusterConfig, bind_server};
 use agora_storage::Directory;
 use anyhow::anyhow;
 use futures::future::{BoxFuture, OptionFuture, join};
@@ -16,15 +16,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::service::{Routes, RoutesBuilder};
 
 use crate::args::{Args, Kind};
-use crate::connections::{connections, secured};
-use crate::grpc::{Grpc, PREFACE_TIMEOUT};
-use crate::monitor::DiskSize;
+use crate::monitor::{self, DiskSize};
 use crate::probes::Probes;
 use crate::repair::{Repairer, Run, supervise};
 use crate::service::{Disk, Service, ServiceOptions};
 use crate::shop::{Guard, Keeper};
 use crate::upkeep::{self, Upkeep};
-use crate::{access, data, member, monitor, stuck};
+use crate::{access, data, member, stuck};
 
 /// How long a shutdown waits for calls in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,7 +46,7 @@ async fn start_and_serve(kind: Kind, name: String, run: Run) -> anyhow::Result<(
     };
     let (server, probes) = (server?, Probes::new(run.stop.clone()));
     if let Some(listener) = server.metrics {
-        spawn(agora_telemetry::serve(listener, probes.http()));
+        spawn(agora_runtime::telemetry::serve(listener, probes.http()));
     }
     let opened = data::open(kind, &name, &run.config).await;
     let node = Node::start(kind, &name, run, opened, server.credentials.as_ref(), probes).await?;
@@ -152,7 +150,7 @@ impl Node {
         let warnings = move || upkeep.iter().flat_map(Upkeep::warnings).chain(repairer.warnings()).collect();
         routes.add_service(service.server());
         routes.add_service(service.news());
-        routes.add_service(agora_recorder::service());
+        routes.add_service(agora_runtime::recorder::service());
         routes.add_service(service.diagnostics(Arc::new(warnings)));
         routes.add_service(service.admin(config.cluster.clone(), kind.barrier_query().into()));
         let routes =

@@ -3,8 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_group::internal::spawn;
+use agora_group::{GroupHandle, spawn};
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::routing::get;
@@ -30,7 +29,7 @@ impl Probes {
     fn not_ready_because(&self) -> Option<String> {
         match self.group.get() {
             _ if self.stop.is_cancelled() => Some("stopping".into()),
-            Some(group) => group.published_status().not_ready_because,
+            Some(group) => group.status().not_ready_because,
             None => Some("loading its data".into()),
         }
     }
@@ -44,7 +43,7 @@ impl Probes {
         // The main port gives an HTTP/1 connection only a few seconds.
         let close = async |response: axum::response::Response| ([(header::CONNECTION, "close")], response);
         Router::new()
-            .route("/metrics", get(async || agora_telemetry::render()))
+            .route("/metrics", get(async || agora_runtime::telemetry::render()))
             .route("/healthz", get(async || "alive"))
             .route("/readyz", get(ready))
             .route_layer(axum::middleware::map_response(close))

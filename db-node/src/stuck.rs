@@ -46,7 +46,7 @@ pub(crate) async fn watch(group: GroupHandle, query: Bytes) {
 mod tests {
     use std::sync::Arc;
 
-    use agora_group::internal::GroupStatus;
+    use agora_group::GroupStatus;
     use tokio::sync::mpsc::channel;
     use tokio::time::sleep;
 
@@ -57,10 +57,10 @@ mod tests {
         for last in [0, 1] {
             let ((commands, mut writes), (queries, mut reads)) = (channel(1), channel(1));
             let status = Arc::new(move || GroupStatus { last, ..GroupStatus::default() });
-            let group = GroupHandle::over(|_| Ok(()), commands, queries, status, Arc::new(|_| (0, 0)));
+            let group = GroupHandle::new(|_| Ok(()), commands, queries, status, Arc::new(|_| (0, 0)));
             tokio::spawn(watch(group.clone(), Bytes::new()));
             sleep(TICK * (STUCK_TICKS + 1)).await;
-            assert!(group.published_status().not_ready_because.unwrap().contains("stuck"));
+            assert!(group.status().not_ready_because.unwrap().contains("stuck"));
             for _ in 0..10 {
                 let answer = match last {
                     0 => reads.recv().await.unwrap().answer,
@@ -68,7 +68,7 @@ mod tests {
                 };
                 answer.send(Ok(Bytes::new())).unwrap();
                 sleep(TICK * 2).await;
-                assert_eq!(group.published_status().not_ready_because, None);
+                assert_eq!(group.status().not_ready_because, None);
             }
         }
     }

@@ -35,7 +35,7 @@ async fn customer_nodes_reject_garbage_and_keep_serving() {
     let mut random = StdRng::seed_from_u64(crate::nodes::seed());
     let mut nodes = Nodes::new(3, 1);
     nodes.start_all();
-    let members = Nodes::addresses(&nodes.file.customer);
+    let members = sockets(&nodes.file.customer);
     // Use a single-node client. Others hedge a slow call, and the duplicate could advance the state's time
     // after the checksum is taken.
     let id = create_buyer(&only(&members[0].0, members[0].1), "first").await;
@@ -89,7 +89,7 @@ async fn product_nodes_reject_garbage_and_keep_serving() {
     let mut random = StdRng::seed_from_u64(crate::nodes::seed());
     let mut nodes = Nodes::new(1, 3);
     nodes.start_all();
-    let members = Nodes::addresses(&nodes.file.product);
+    let members = sockets(&nodes.file.product);
     // Use a single-node client, as above.
     let id = register_item(&only(&members[0].0, members[0].1), "first").await.id.unwrap();
     let before = checksums_at_rest(&nodes, &members).await;
@@ -286,9 +286,17 @@ async fn channel(address: SocketAddr) -> Channel {
 }
 
 /// A client that asks this node and no other.
+fn sockets(members: &[agora_runtime::Endpoint]) -> Vec<(String, SocketAddr)> {
+    members.iter().map(|it| (it.name.clone(), it.address.to_string().parse().unwrap())).collect()
+}
+
 fn only<S: Schema>(name: &str, address: SocketAddr) -> Database<S> {
-    Database::connect(vec![(name.into(), address)], Options { only_node: Some(0), ..Options::default() })
-        .patient()
+    Database::new(
+        vec![(name.into(), address.into())],
+        Options { only_node: Some(0), ..Options::default() },
+        Default::default(),
+    )
+    .patient()
 }
 
 /// The checksum of each node's state; empty if it does not answer.

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Database, Options};
-use agora_process::{ClusterFile, Endpoint, Role};
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection};
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{ChangeSeatRequest, StatusReply};
+use agora_runtime::{ClusterConfig, Endpoint, Role};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -18,7 +18,11 @@ use crate::nodes::accounts::{Writers, buyer, create_buyer};
 use crate::nodes::{Nodes, deadline};
 
 /// The file has `all` customer nodes. The first `founders` run, with a file that lists only them.
-async fn start(all: usize, founders: usize, change: impl FnOnce(&mut ClusterFile)) -> (Nodes, ClusterFile) {
+async fn start(
+    all: usize,
+    founders: usize,
+    change: impl FnOnce(&mut ClusterConfig),
+) -> (Nodes, ClusterConfig) {
     let mut nodes = Nodes::with(all, 1, change);
     let mut first = nodes.file.clone();
     first.customer.truncate(founders);
@@ -53,7 +57,7 @@ fn has_version(version: u32) -> impl Fn(&StatusReply) -> bool {
 }
 
 fn addition(nodes: &Nodes, id: usize) -> ChangeSeatRequest {
-    let Endpoint { name, address } = nodes.file.customer[id].clone();
+    let Endpoint { name, address, .. } = nodes.file.customer[id].clone();
     ChangeSeatRequest { seat: id as u64, name, address: address.to_string(), remove: false }
 }
 
@@ -97,7 +101,8 @@ pub async fn inspect(node: &Endpoint) -> Inspection {
 async fn members_change_under_writes_and_a_client_with_the_first_file_follows() {
     let (mut nodes, first) = start(5, 3, |_| {}).await;
     until(&nodes, 0, "at version 7", has_version(7)).await;
-    let database = Database::connect(Nodes::addresses(&first.customer), Options::default()).patient();
+    let database =
+        Database::new(Nodes::addresses(&first.customer), Options::default(), Default::default()).patient();
     let writers = Writers::start(&database, 4);
     let before = inspect(&nodes.file.customer[0]).await;
     for (at, new) in [(0, 3), (1, 4)] {
@@ -132,8 +137,11 @@ async fn members_change_under_writes_and_a_client_with_the_first_file_follows() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_with_a_name_of_its_own_keeps_its_route() {
     let (nodes, _) = start(1, 1, |_| {}).await;
-    let (listener, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), nodes.file.customer[0].address);
-    let route = vec![("tunnel".into(), listener.local_addr().unwrap())];
+    let (listener, node) = (
+        TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        nodes.file.customer[0].address.to_string().parse::<std::net::SocketAddr>().unwrap(),
+    );
+    let route = vec![("tunnel".into(), listener.local_addr().unwrap().into())];
     let mut open = tokio::task::JoinSet::new();
     let tunnel = async {
         while let Ok((mut near, _)) = listener.accept().await {
@@ -142,7 +150,7 @@ async fn a_client_with_a_name_of_its_own_keeps_its_route() {
             );
         }
     };
-    let database = Database::connect(route, Options::default()).patient();
+    let database = Database::new(route, Options::default(), Default::default()).patient();
     let write = async {
         // Time to learn the node's own address.
         sleep(Duration::from_secs(3)).await;
@@ -154,7 +162,7 @@ async fn a_client_with_a_name_of_its_own_keeps_its_route() {
     }
     drop(listener);
     open.shutdown().await;
-    let bypassed = database.any_purchase(Instant::now() + Duration::from_secs(1)).await;
+    let bypassed = agora_db_client::signing_keys(&database, Instant::now() + Duration::from_secs(1)).await;
     assert!(bypassed.is_err(), "it has dialed the node itself");
 }
 
@@ -183,11 +191,11 @@ async fn a_file_with_a_gap_in_its_ids_restarts_and_recovers_the_group() {
     let names = nodes.customers();
     nodes.kill(&names[0]);
     let changed = nodes.file.without_member(Role::Customer, &names[0]);
-    let recovered = ClusterFile { data: changed.data.with_file_name("recovered"), ..changed.clone() };
+    let recovered = ClusterConfig { data: changed.data.with_file_name("recovered"), ..changed.clone() };
     for file in [&changed, &recovered] {
         names[1..].iter().for_each(|name| nodes.kill(name));
         if file == &recovered {
-            agora_db_node::recovery::recover(&changed, &names[1], &recovered.data).await.unwrap();
+            agora_db_node::recover(&changed, &names[1], &recovered.data).await.unwrap();
         }
         for name in &names[1..] {
             nodes.set_cluster_file(name, file);

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use agora_process::{LogStore, Role};
+use agora_runtime::{LogStore, Role};
 
 use crate::nodes::Nodes;
 use crate::nodes::accounts::create_buyer;

@@ -4,19 +4,20 @@
 
 use std::time::{Duration, Instant};
 
-use crate::nodes::accounts::Writers;
-use crate::nodes::{Nodes, deadline, limits, seed};
-use agora_process::Role;
+use agora_runtime::Role;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
+
+use crate::nodes::accounts::Writers;
+use crate::nodes::{Nodes, deadline, limits, seed};
 
 const WRITERS: usize = 8;
 /// The number of acknowledged writes that counts as progress.
 const PROGRESS_WRITES: usize = 40;
 
 /// Starts five customer nodes under load.
-async fn five(change: impl FnOnce(&mut agora_process::ClusterFile)) -> (Nodes, Writers) {
+async fn five(change: impl FnOnce(&mut agora_runtime::ClusterConfig)) -> (Nodes, Writers) {
     let mut nodes = Nodes::with(5, 1, change);
     for name in nodes.customers() {
         nodes.start(Role::Customer, &name);

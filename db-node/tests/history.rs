@@ -7,14 +7,14 @@ use agora_customer::CustomerDb;
 use agora_db_client::{Customer, Database};
 use agora_group::{MachineKind, Replica};
 use agora_machine::{CLUSTER_VERSION, StateMachine, Timestamp, report_command};
-use agora_process::Role;
 use agora_proto::common::{self, Code, ItemId};
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::response::Body;
-use agora_proto::customer::*;
 use agora_proto::database::status_reply::Group;
 use agora_proto::system::Report;
-use agora_storage::{Directory, HistoryDb, Identity, StorageError};
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::*;
+use agora_runtime::Role;
+use agora_storage::{Directory, HistoryDb, Identity};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -66,7 +66,7 @@ async fn begin(database: &Database<Customer>, buyer: u8, number: u8) -> Body {
     let begin = BeginPurchase {
         token_hash: token(buyer),
         purchase_id: purchase_id(buyer, number),
-        only_go_on: false,
+        resume_only: false,
     };
     execute(database, None, Change::BeginPurchase(begin)).await
 }
@@ -255,7 +255,6 @@ async fn a_compaction_that_fills_the_disk_is_not_called_corruption() {
     until("the compaction has failed", async || history.reclaim().is_err()).await;
     let error = history.reclaim().unwrap_err();
     assert!(error.is_full_disk() && error.remedies().is_empty(), "{error}");
-    assert_eq!(StorageError::ways_out(&error.to_string()), "");
     std::fs::remove_file(disk.ballast()).unwrap();
     assert!(history.reclaim().unwrap_err().to_string().contains("its files are intact"));
     assert_eq!(directory.damage(), None);
@@ -309,7 +308,7 @@ fn with_purchases(count: u32) -> CustomerDb {
             Change::BeginPurchase(BeginPurchase {
                 token_hash: token(0),
                 purchase_id: purchase_id.clone(),
-                only_go_on: false,
+                resume_only: false,
             }),
         );
         let lines =

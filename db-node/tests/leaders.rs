@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use agora_db_client::{CallError, Database, Options, Product};
+use agora_proto::v1::product;
+use agora_runtime::{LogStore, Role};
+use futures::future::join_all;
+use tokio::task::JoinHandle;
+
 use crate::customer_members::inspect;
 use crate::nodes::items::register_item;
 use crate::nodes::{Nodes, chosen_log, deadline};
-use agora_db_client::{CallError, Database, Options, Product};
-use agora_process::{LogStore, Role};
-use agora_proto::product;
-use futures::future::join_all;
-use tokio::task::JoinHandle;
 
 /// Sets the number of measurements.
 const ROUNDS: &str = "AGORA_ROUNDS";
@@ -66,7 +67,7 @@ async fn leader(database: &Database<Product>) -> String {
 /// A client that asks only one node.
 fn only(nodes: &Nodes, node: usize) -> Database<Product> {
     let options = Options { only_node: Some(node), ..Options::default() };
-    Database::connect(Nodes::addresses(&nodes.file.product), options)
+    Database::new(Nodes::addresses(&nodes.file.product), options, Default::default())
 }
 
 async fn find(

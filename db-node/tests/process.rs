@@ -4,11 +4,12 @@ use std::net::TcpListener;
 use std::process::Output;
 use std::time::{Duration, Instant};
 
+use agora_runtime::Role;
+use agora_storage::{Directory, Identity, LogBatch};
+
 use crate::nodes::accounts::{buyer, create_buyer};
 use crate::nodes::items::register_item;
 use crate::nodes::{Nodes, deadline};
-use agora_process::Role;
-use agora_storage::{Directory, Identity, LogBatch};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_kill_9_of_one_and_of_all() {
@@ -92,7 +93,7 @@ fn a_node_that_can_not_start_says_why() {
 
     // This follows all cases that need the port, since a child forked by another test may briefly inherit the
     // listener.
-    let taken = TcpListener::bind(nodes.file.customer[0].address).unwrap();
+    let taken = TcpListener::bind(nodes.file.customer[0].address.to_string()).unwrap();
     assert_fails(nodes.run(Role::Customer, "customer-1"), 1, "can't listen on");
     drop(taken);
 

@@ -13,17 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::nodes::items::{UNITS, item, register_item, registration};
-use crate::nodes::links::{Cut, Links};
-use crate::nodes::{Nodes, TIMEOUT, chosen_log, deadline, limits, seed};
 use agora_db_client::{Database, Options, Product};
-use agora_process::{Endpoint, LogStore, Role};
 use agora_proto::common::ItemId;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::failure::Kind;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{Call, Reply, call, reply};
-use agora_proto::product;
+use agora_proto::v1::product;
+use agora_runtime::{Endpoint, LogStore, Role};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
@@ -35,6 +32,10 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
+
+use crate::nodes::items::{UNITS, item, register_item, registration};
+use crate::nodes::links::{Cut, Links};
+use crate::nodes::{Nodes, TIMEOUT, chosen_log, deadline, limits, seed};
 
 const NODES: usize = 5;
 const WRITERS: usize = 8;
@@ -407,7 +408,7 @@ async fn a_follower_and_then_the_leader_too_may_be_cut_off_one_way_and_both_ways
         for node in [follower, leader] {
             println!("cutting off {}: {cut:?}", names[node]);
             let options = Options { only_node: Some(node), ..Options::default() };
-            let pinned = Database::connect(Nodes::addresses(&nodes.file.product), options);
+            let pinned = Database::new(Nodes::addresses(&nodes.file.product), options, Default::default());
             assert!(answers(&pinned, TIMEOUT).await);
             links.cut_off(node, cut);
             // Reads go round-robin, so this many also reach the partitioned node.

@@ -5,13 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agora_db_node::recovery;
-use agora_machine::internal::REPAIRS;
-use agora_process::Role;
+use agora_machine::REPAIRS;
 use agora_proto::alarm::Kind;
 use agora_proto::shop::DescribeRequest;
 use agora_proto::shop::shop_client::ShopClient;
-use agora_storage::internal::Repair;
+use agora_runtime::Role;
+use agora_storage::Repair;
 use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -213,7 +212,7 @@ async fn recovery_finds_the_data_that_a_repair_set_aside_and_the_new_group_wipes
     group.start(&[0]);
     group.until_unready(0, "it is repairing itself").await;
     let into = group.nodes.config().with_file_name("new");
-    let recover = async |group: &Members| recovery::recover(&group.nodes.file, "product-1", &into).await;
+    let recover = async |group: &Members| agora_db_node::recover(&group.nodes.file, "product-1", &into).await;
     assert!(format!("{:#}", recover(&group).await.unwrap_err()).contains("in use"));
     group.kill(&[0]);
     for (name, path) in recover(&group).await.unwrap().directories.into_iter().take(2) {

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use agora_process::Role;
 use agora_proto::alarm::Kind;
+use agora_runtime::Role;
 use futures::future::join_all;
 
 use crate::nodes::members::{Members, until};

@@ -96,7 +96,7 @@ async fn an_unknown_call_gets_its_own_response_and_never_reaches_the_group() {
     for body in [call::Body::Command(unknown.clone()), call::Body::Query(unknown)] {
         stream.calls.send(Call { id: 1, body: Some(body) }).await.unwrap();
         let reply = stream.replies.message().await.unwrap().unwrap();
-        assert_eq!(reply.body, Some(reply::Body::Response(agora_proto::internal::unknown_call_response())));
+        assert_eq!(reply.body, Some(reply::Body::Response(agora_proto::unknown_call_response())));
     }
     assert!(group.commands.is_empty() && group.queries.is_empty());
 }

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, call, reply};
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{
     self, DescribeRequest, Description, Identity, Note, RecoverRequest, Standing, Wanted,
 };
-use agora_proto::{message, product};
+use agora_proto::v1::product;
+use agora_runtime::Role;
 use prost::Message;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request};
@@ -21,8 +21,11 @@ const PRODUCT: &str = "product-1";
 const CUSTOMER: &str = "customer-1";
 
 fn channel(nodes: &Nodes, role: Role) -> Channel {
-    let address =
-        if role == Role::Product { nodes.file.product[0].address } else { nodes.file.customer[0].address };
+    let address = if role == Role::Product {
+        nodes.file.product[0].address.clone()
+    } else {
+        nodes.file.customer[0].address.clone()
+    };
     Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy()
 }
 
@@ -100,14 +103,18 @@ async fn a_database_serves_the_shop_only_on_the_data_that_the_other_one_knows() 
     assert!(read(&nodes, Wanted::Rebuild(first.group)).await.is_err());
 
     let mut client = ShopClient::new(channel(&nodes, Role::Product));
-    let oversized =
-        message!(Note { store: shop::Store::Customer.into(), members: vec![String::new(); 1000] });
+    let oversized = Note {
+        store: shop::Store::Customer.into(),
+        members: vec![String::new(); 1000],
+        ..Default::default()
+    };
     for note in [Note::default(), oversized] {
         assert_eq!(client.exchange(note).await.unwrap_err().code(), Code::InvalidArgument);
     }
     assert_eq!(client.recover(RecoverRequest::default()).await.unwrap_err().code(), Code::FailedPrecondition);
     for was_serving in [false, true] {
-        let reply = client.recover(message!(RecoverRequest { group: first.group })).await.unwrap();
+        let reply =
+            client.recover(RecoverRequest { group: first.group, ..Default::default() }).await.unwrap();
         assert_eq!(reply.get_ref().was_serving, was_serving);
     }
     assert!(read(&nodes, Wanted::Shop(first)).await.is_err(), "this caller may have cached lost data");

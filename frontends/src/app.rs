@@ -5,14 +5,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::ShopView;
-use agora_db_client::{CallError, Database, Options};
+use agora_db_client::{CallError, Database, Options, ShopView};
 use agora_net::{CertRole, Credentials, Dialer};
-use agora_process::internal::{ClusterConfig, Endpoint};
-use agora_process::{Shop, connections_possible};
 use agora_proto::common::{Code, Role};
-use agora_proto::message;
 use agora_proto::v1::customer::{self, GetSession, TouchSession, command, query, response};
+use agora_runtime::http::{Client, ConcurrencyLimit, Peer};
+use agora_runtime::{ClusterConfig, Endpoint, Shop, connections_possible};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tokio_util::task::TaskTracker;
@@ -23,14 +21,12 @@ use crate::auth::passwords::Passwords;
 use crate::auth::session_cache::SessionCache;
 use crate::auth::token::{Token, bearer, credential, invalid_session};
 use crate::bank::Bank;
-use crate::connections::Peer;
 use crate::databases::{Databases, Failure, Keyed, expected};
 use crate::feed::listeners::Listeners;
 use crate::idempotency::Scope;
-use crate::limits::concurrency::ConcurrencyLimit;
-use crate::limits::rate::{Client, RateLimiter};
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
+use crate::rate_limit::RateLimiter;
 use crate::single_flight::SingleFlight;
 
 /// The deadline of requests that wait for more than the databases, such as purchases.
@@ -74,6 +70,8 @@ pub struct App {
     pub sessions: SessionCache,
     /// The result of the latest `/readyz` check.
     pub readiness: SingleFlight<Result<(), Problem>>,
+    /// Set once both databases were seen at the cluster version that readiness needs.
+    pub has_versions: tokio::sync::OnceCell<()>,
     /// How long the databases may take to answer a request.
     pub database_timeout: Duration,
     /// Saga tasks. They outlive their request, and graceful shutdown waits for them.
@@ -107,7 +105,7 @@ impl App {
             ),
             product: Database::of_shop(nodes(&cluster.product), options(), dialer(CertRole::Product), &view),
         };
-        let payments = PaymentClient::for_config(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
+        let payments = PaymentClient::for_cluster(cluster, PAYMENT_TIMEOUTS, &dialer(CertRole::Financial))?;
         let connections_max = connections_possible(CONNECTIONS_MAX);
         Ok(Arc::new(App {
             role,
@@ -127,6 +125,7 @@ impl App {
             rates: RateLimiter::new(cluster.admission.client_requests_per_s),
             sessions: SessionCache::default(),
             readiness: SingleFlight::default(),
+            has_versions: Default::default(),
             database_timeout: Duration::from_millis(cluster.admission.answer_within_ms),
             purchases: TaskTracker::new(),
             access_log: cluster.http.access_log,
@@ -154,13 +153,13 @@ pub struct Context {
 
 impl Context {
     /// For requests that wait for more than the databases.
-    pub fn extend_deadline(self) -> Self {
+    pub(crate) fn extend_deadline(self) -> Self {
         Context { deadline: self.arrival + REQUEST_TIMEOUT, ..self }
     }
 
     /// Restarts the database timeout, up to `CLIENT_TIMEOUT` after arrival. Use it after a wait with its own
     /// bound, such as for the body or a password hash.
-    pub fn renew_deadline(&self) -> Self {
+    pub(crate) fn renew_deadline(&self) -> Self {
         let deadline = (Instant::now() + self.database_timeout).min(self.arrival + CLIENT_TIMEOUT);
         Context { deadline, ..self.clone() }
     }
@@ -172,7 +171,7 @@ impl Context {
     }
 
     /// Halves the remaining time, for best-effort calls that must not exhaust it.
-    pub fn halve_deadline(&self) -> Self {
+    pub(crate) fn halve_deadline(&self) -> Self {
         let now = Instant::now();
         Context { deadline: now + self.deadline.saturating_duration_since(now) / 2, ..self.clone() }
     }
@@ -181,12 +180,12 @@ impl Context {
     ///
     /// # Errors
     /// The customer database is unavailable.
-    pub async fn fetch_jwt_keys(&self) -> Result<Arc<KeySet>, Problem> {
+    pub(crate) async fn fetch_jwt_keys(&self) -> Result<Arc<KeySet>, Problem> {
         self.jwt_keys.fetch(&self.databases, self.deadline).await
     }
 
     /// For tasks that outlive the request.
-    pub fn app(&self) -> &Arc<App> {
+    pub(crate) fn app(&self) -> &Arc<App> {
         &self.app
     }
 }
@@ -255,21 +254,21 @@ impl Context {
     }
 
     /// Checks the signature and the expiry of a bearer token that is a JWT.
-    pub async fn verify_if_jwt(&self, credential: &str) -> Result<(), Problem> {
+    pub(crate) async fn verify_if_jwt(&self, credential: &str) -> Result<(), Problem> {
         let is_valid = !credential.contains('.')
             || self.jwt_keys.verifies(credential, &self.databases, self.deadline).await?;
         if is_valid { Ok(()) } else { Err(invalid_session()) }
     }
 
     /// Authenticates after the body has arrived. Renews the deadline before and after.
-    pub async fn user_after_body(&self, token: &Token) -> Result<(Self, User), Problem> {
+    pub(crate) async fn user_after_body(&self, token: &Token) -> Result<(Self, User), Problem> {
         let user = self.renew_deadline().user(token).await?;
         Ok((self.renew_deadline(), user))
     }
 
     /// Authenticates concurrently with `work`, which must not depend on the user. An authentication error
     /// takes precedence over its result.
-    pub async fn user_and<T>(
+    pub(crate) async fn user_and<T>(
         &self,
         token: &Token,
         work: impl Future<Output = Result<T, Problem>>,
@@ -315,7 +314,7 @@ impl Context {
 
     /// For a request that skipped the session lookup: returns the authentication error if there is one, else
     /// `problem`.
-    pub async fn auth_error_or(&self, token: &Token, problem: Problem) -> Problem {
+    pub(crate) async fn auth_error_or(&self, token: &Token, problem: Problem) -> Problem {
         // Don't add load to an unreachable or overloaded database.
         if problem.code() == "unavailable" {
             return problem;
@@ -326,13 +325,14 @@ impl Context {
     }
 
     /// Executes a customer command on the condition that the caller's session is still valid.
-    pub async fn execute_as(
+    pub(crate) async fn execute_as(
         &self,
         caller: &Caller,
         keyed: Keyed,
         body: command::Body,
     ) -> Result<response::Body, Failure> {
-        let command = message!(customer::Command { session: caller.token.hash(), body: Some(body) });
+        let command =
+            customer::Command { session: caller.token.hash(), body: Some(body), ..Default::default() };
         let done = self.databases.command_customer(self.deadline, &keyed, command).await;
         if matches!(&done, Err(Failure::Refused(refusal)) if refusal.code() == Code::InvalidSession) {
             self.sessions.remove(&caller.token);

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::{ShopView, Store};
+use agora_db_client::{ShopView, Store};
 use agora_proto::Cents;
 use agora_proto::shop::Wanted;
 use futures::FutureExt;
@@ -84,8 +84,8 @@ impl Bank {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
+    use agora_runtime::ClusterConfig;
 
     use super::*;
     use crate::app::App;

@@ -4,10 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::{Customer, Product};
-use agora_db_client::{CallError, Database, Schema};
+use agora_db_client::{CallError, Customer, Database, Product, Schema};
 use agora_proto::common::{Idempotency, Refusal};
-use agora_proto::message;
 use agora_proto::system::Header;
 use agora_proto::v1::{customer, product};
 use futures::FutureExt;
@@ -23,10 +21,6 @@ pub enum Failure {
     /// The account had too many wrong passwords. Nothing happened.
     #[error("too many wrong passwords")]
     Throttled(Duration),
-    /// The node does not know the call. Nothing happened. A group with such a node holds no data that only this call
-    /// shows, so a query can fall back on a plainer one.
-    #[error(transparent)]
-    UnknownCall(Refusal),
     /// There was no response.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -48,7 +42,7 @@ impl Failure {
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Refused(refusal) | Failure::UnknownCall(refusal) => refusal.into(),
+            Failure::Refused(refusal) => refusal.into(),
             Failure::Throttled(wait) => Problem::throttled(wait),
             Failure::Call(error) => error.into(),
             Failure::Unexpected(expected) => {
@@ -102,11 +96,11 @@ impl Databases {
 
     /// Fails if the product database is known not to be the shop's. A request that would write elsewhere first checks
     /// this, since it could then only report an unknown outcome.
-    pub fn require_product(&self) -> Result<(), Problem> {
+    pub(crate) fn require_product(&self) -> Result<(), Problem> {
         self.product.foreign_because().map_or(Ok(()), |why| Err(CallError::Unavailable(why).into()))
     }
 
-    pub async fn change_customer(
+    pub(crate) async fn change_customer(
         &self,
         deadline: Instant,
         keyed: Option<Keyed>,
@@ -120,7 +114,7 @@ impl Databases {
     }
 
     /// Like [`Self::change_customer`], for a command that also carries a session or a key claim.
-    pub async fn command_customer(
+    pub(crate) async fn command_customer(
         &self,
         deadline: Instant,
         keyed: &Keyed,
@@ -130,7 +124,7 @@ impl Databases {
         customer_body(keyed.execute(&self.customer, &command, deadline).boxed().await?)
     }
 
-    pub async fn query_customer(
+    pub(crate) async fn query_customer(
         &self,
         deadline: Instant,
         body: customer::query::Body,
@@ -145,7 +139,7 @@ impl Databases {
         body: product::command::Body,
     ) -> Result<product::response::Body, Failure> {
         let idempotency = keyed.as_ref().map(|keyed| keyed.hashes.clone());
-        let command = message!(product::Command { idempotency, body: Some(body) });
+        let command = product::Command { idempotency, body: Some(body) };
         product_body(match keyed {
             Some(keyed) => keyed.execute(&self.product, &command, deadline).boxed().await?,
             None => self.product.execute(&command, deadline).boxed().await?,
@@ -159,18 +153,17 @@ impl Databases {
         keyed: Keyed,
         body: product::command::Body,
     ) -> Result<product::DescribedItem, Failure> {
-        let command =
-            message!(product::Command { idempotency: Some(keyed.hashes.clone()), body: Some(body) });
+        let command = product::Command { idempotency: Some(keyed.hashes.clone()), body: Some(body) };
         let response = keyed.execute(&self.product, &command, deadline).boxed().await?;
         if let Some(described) = response.described_item {
             return Ok(described);
         }
         let item = expected!(product::Item, product_body(response)?)?;
-        Ok(message!(product::DescribedItem { item: Some(item) }))
+        Ok(product::DescribedItem { item: Some(item), ..Default::default() })
     }
 
     /// Sends any of the commands on a reservation. A committed one comes with the details of its lines.
-    pub async fn change_reservation(
+    pub(crate) async fn change_reservation(
         &self,
         deadline: Instant,
         body: product::command::Body,
@@ -180,7 +173,7 @@ impl Databases {
         Ok((expected!(product::Reservation, product_body(response)?)?, details))
     }
 
-    pub async fn query_product(
+    pub(crate) async fn query_product(
         &self,
         deadline: Instant,
         body: product::query::Body,
@@ -191,8 +184,9 @@ impl Databases {
 
 fn customer_body(response: customer::Response) -> Result<customer::response::Body, Failure> {
     match response.body {
-        Some(customer::response::Body::Refusal(refusal)) => Err(Failure::Refused(refusal)),
-        Some(customer::response::Body::UnknownCall(refusal)) => Err(Failure::UnknownCall(refusal)),
+        Some(customer::response::Body::Refusal(refusal) | customer::response::Body::UnknownCall(refusal)) => {
+            Err(Failure::Refused(refusal))
+        }
         Some(customer::response::Body::Throttled(wait)) => {
             Err(Failure::Throttled(Duration::from_millis(wait.retry_after_ms)))
         }
@@ -203,8 +197,9 @@ fn customer_body(response: customer::Response) -> Result<customer::response::Bod
 
 fn product_body(response: product::Response) -> Result<product::response::Body, Failure> {
     match response.body {
-        Some(product::response::Body::Refusal(refusal)) => Err(Failure::Refused(refusal)),
-        Some(product::response::Body::UnknownCall(refusal)) => Err(Failure::UnknownCall(refusal)),
+        Some(product::response::Body::Refusal(refusal) | product::response::Body::UnknownCall(refusal)) => {
+            Err(Failure::Refused(refusal))
+        }
         Some(body) => Ok(body),
         None => Err(Failure::Unexpected("a response of this version")),
     }

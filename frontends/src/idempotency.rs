@@ -4,13 +4,14 @@ use agora_proto::common::{Code, Idempotency, Role};
 use agora_proto::limits::IDEMPOTENCY_KEY_CHARS;
 use agora_proto::system::{Header, Sequence};
 use agora_proto::{Purpose, key_hash};
+use agora_runtime::http::Client;
 use axum::extract::{FromRequestParts, MatchedPath};
-use axum::http::{HeaderMap, request::Parts};
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
 use uuid::Uuid;
 
 use crate::auth::token::Token;
 use crate::databases::Keyed;
-use crate::limits::rate::Client;
 use crate::problem::Problem;
 
 pub const HEADER: &str = "Idempotency-Key";
@@ -37,7 +38,7 @@ impl Scope {
     }
 
     /// Shared by all account creations of a role, because the user does not exist yet.
-    pub fn new_accounts(role: Role, address: Client) -> Self {
+    pub(crate) fn new_accounts(role: Role, address: Client) -> Self {
         Scope { name: format!("new accounts:{}", role.as_str_name()), owner: address.owner() }
     }
 
@@ -129,7 +130,7 @@ impl IdempotencyKey {
     }
 
     /// Whether the caller could reuse this key for another operation.
-    pub fn needs_claim(&self) -> bool {
+    pub(crate) fn needs_claim(&self) -> bool {
         self.given && Purpose::of_key(&self.key).is_none() && Sequence::of_key(&self.key).is_none()
     }
 

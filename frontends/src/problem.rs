@@ -183,7 +183,7 @@ impl Problem {
         Problem::of_http(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type", detail)
     }
 
-    pub fn request_timeout() -> Self {
+    pub(crate) fn request_timeout() -> Self {
         let detail = "the body did not arrive in time; nothing happened";
         Problem::of_http(StatusCode::REQUEST_TIMEOUT, "request_timeout", detail)
     }
@@ -195,7 +195,7 @@ impl Problem {
     }
 
     /// A complete HTTP response that closes the connection, for input that hyper could not parse.
-    pub fn into_raw_response(self) -> Bytes {
+    pub(crate) fn into_raw_response(self) -> Bytes {
         let status = self.status;
         let body = self.document();
         let head = format!(

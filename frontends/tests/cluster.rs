@@ -3,7 +3,6 @@
 //! The frontends and the financial service are this crate's binaries. A database node is this test binary,
 //! re-executed to run [`node`].
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,9 +11,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database, Options, Product};
-use agora_process::{
-    Admission, ClusterFile, Endpoint, Financial, FreePorts, LIFELINE_VARIABLE, Links, Log, Seats,
-};
+use agora_runtime::{Admission, ClusterConfig, Endpoint, Financial, FreePorts, LIFELINE_VARIABLE};
 use tempfile::TempDir;
 
 use crate::wait::HANG;
@@ -51,7 +48,7 @@ impl Shape {
 
 /// A running cluster. Dropping it kills the processes.
 pub struct Cluster {
-    pub file: ClusterFile,
+    pub file: ClusterConfig,
     pub buyers: Vec<String>,
     pub sellers: Vec<String>,
     processes: Mutex<Vec<(String, Child)>>,
@@ -66,9 +63,23 @@ pub struct Cluster {
 #[ignore = "not a test: it is how this program becomes a database node"]
 fn node() {
     if let Ok(arguments) = std::env::var(NODE_ARGUMENTS) {
-        let ended = agora_db_node::main(arguments.lines().map(OsString::from).collect());
+        let main = if arguments.starts_with("db-node") {
+            agora_db_node::main
+        } else {
+            agora_db_node::financial::main
+        };
+        let ended = main(arguments.lines().map(OsString::from).collect());
         assert_eq!(format!("{ended:?}"), format!("{:?}", std::process::ExitCode::SUCCESS));
     }
+}
+
+/// Runs this test program as a store, whose own program another package builds.
+fn store(arguments: &[&str]) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command
+        .args(["cluster::node", "--exact", "--ignored", "--nocapture"])
+        .env(NODE_ARGUMENTS, arguments.join("\n"));
+    command
 }
 
 /// The cluster shared by tests that need no special settings.
@@ -98,7 +109,11 @@ impl Cluster {
         // A quorum is ready before every node has reported, and until then the newer calls get 503.
         let is_upgraded = |line: &str| line.starts_with("agora_cluster_version{") && !line.ends_with(" 2");
         let file = &started.file;
-        for address in [file.customer[0].address, file.product[0].address, file.financial.address] {
+        for address in [
+            file.customer[0].address.clone(),
+            file.product[0].address.clone(),
+            file.financial.members[0].address.clone(),
+        ] {
             let metrics = format!("http://{address}/metrics");
             started.wait_for_body(&metrics, &|body| body.lines().any(is_upgraded));
         }
@@ -129,7 +144,7 @@ impl Cluster {
 
     fn readiness(&self) -> Vec<String> {
         let frontends = self.buyers.iter().chain(&self.sellers).map(|url| format!("{url}/readyz"));
-        frontends.chain([format!("http://{}/readyz", self.file.financial.address)]).collect()
+        frontends.chain([format!("http://{}/readyz", self.file.financial.members[0].address)]).collect()
     }
 
     /// Waits for readiness. Returns false if a port was taken.
@@ -156,11 +171,11 @@ impl Cluster {
 
     /// Changes the admission settings of processes started from now on.
     pub fn set_admission(&self, admission: Admission) {
-        self.rewrite(&ClusterFile { admission, ..self.file.clone() });
+        self.rewrite(&ClusterConfig { admission, ..self.file.clone() });
     }
 
     /// Replaces the cluster file of processes started from now on.
-    pub fn rewrite(&self, file: &ClusterFile) {
+    pub fn rewrite(&self, file: &ClusterConfig) {
         std::fs::write(self.directory.path().join("cluster.toml"), file.to_toml().unwrap()).unwrap();
     }
 
@@ -182,18 +197,14 @@ impl Cluster {
         let config = self.directory.path().join("cluster.toml").display().to_string();
         let role = self.file.processes().find(|(_, n, _)| *n == name).unwrap().0;
         match role {
-            agora_process::Role::Customer | agora_process::Role::Product => {
-                let arguments =
-                    ["db-node", &role.to_string(), "--name", name, "--config", &config].join("\n");
-                let mut command = Command::new(std::env::current_exe().unwrap());
-                command
-                    .args(["cluster::node", "--exact", "--ignored", "--nocapture"])
-                    .env(NODE_ARGUMENTS, arguments);
-                command
+            agora_runtime::Role::Customer | agora_runtime::Role::Product => {
+                store(&["db-node", &role.to_string(), "--name", name, "--config", &config])
             }
-            agora_process::Role::Buyer => program(env!("CARGO_BIN_EXE_buyer-frontend"), name, &config),
-            agora_process::Role::Seller => program(env!("CARGO_BIN_EXE_seller-frontend"), name, &config),
-            agora_process::Role::Financial => program(env!("CARGO_BIN_EXE_financial-service"), name, &config),
+            agora_runtime::Role::Buyer => program(env!("CARGO_BIN_EXE_buyer-frontend"), name, &config),
+            agora_runtime::Role::Seller => program(env!("CARGO_BIN_EXE_seller-frontend"), name, &config),
+            agora_runtime::Role::Financial => {
+                store(&["financial-service", "--name", name, "--config", &config])
+            }
         }
     }
 
@@ -214,12 +225,12 @@ impl Cluster {
 
     /// A client of the customer database.
     pub fn customers(&self) -> Database<Customer> {
-        Database::connect(addresses(&self.file.customer), Options::default()).patient()
+        Database::new(addresses(&self.file.customer), Options::default(), Default::default()).patient()
     }
 
     /// A client of the product database.
     pub fn products(&self) -> Database<Product> {
-        Database::connect(addresses(&self.file.product), Options::default()).patient()
+        Database::new(addresses(&self.file.product), Options::default(), Default::default()).patient()
     }
 
     /// Sends SIGKILL and waits for the exit.
@@ -305,8 +316,8 @@ impl Drop for Cluster {
     }
 }
 
-fn addresses(nodes: &[Endpoint]) -> Vec<(String, SocketAddr)> {
-    nodes.iter().map(|node| (node.name.clone(), node.address)).collect()
+fn addresses(nodes: &[Endpoint]) -> Vec<(String, agora_net::HostPort)> {
+    nodes.iter().map(|node| (node.name.clone(), node.address.clone())).collect()
 }
 
 fn program(path: &str, name: &str, config: &str) -> Command {
@@ -329,12 +340,12 @@ fn get(url: &str) -> std::io::Result<(u16, String)> {
     Ok((status, answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()))
 }
 
-fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterFile {
+fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterConfig {
     let mut endpoints = |role: &str, count: usize| -> Vec<Endpoint> {
-        let endpoint = |(n, address)| Endpoint { name: format!("{role}-{n}"), address };
+        let endpoint = |(n, address): (_, SocketAddr)| Endpoint::new(format!("{role}-{n}"), address.into());
         (1..=count).zip(&mut *ports).map(endpoint).collect()
     };
-    ClusterFile {
+    ClusterConfig {
         cluster: "test".into(),
         data,
         customer: endpoints("customer", shape.nodes),
@@ -342,22 +353,11 @@ fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterFi
         buyer: endpoints("buyer", shape.frontends),
         seller: endpoints("seller", shape.frontends),
         financial: Financial {
-            name: "financial".into(),
-            address: ports.next().unwrap(),
+            members: vec![Endpoint::new("financial", ports.next().unwrap().into())],
             approval_rate: shape.approval_rate,
             seed: 7,
         },
-        links: Links::default(),
-        timing: Default::default(),
         admission: (shape.admission)(),
-        log: Log::default(),
-        seats: Seats::default(),
-        moves: BTreeMap::new(),
-        tls: None,
-        http: agora_process::Http::default(),
-        listen: BTreeMap::new(),
-        metrics: BTreeMap::new(),
-        accounts: agora_process::Accounts::default(),
-        tcp: BTreeMap::new(),
+        ..ClusterConfig::default()
     }
 }

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use agora_frontends::financial::{Decisions, serve};
-use agora_frontends::ledger_dump::{self, State};
+use agora_db_node::financial::{Decisions, serve};
 use agora_frontends::payment::{Authorization, Card, Payment, PaymentClient, PaymentError, PaymentTimeouts};
+use agora_ledger::State;
 use agora_proto::Cents;
+use agora_proto::financial::SNAPSHOT_PATH;
 use reqwest::StatusCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
@@ -152,10 +153,11 @@ async fn a_snapshot_is_pinned_before_its_headers_are_sent() {
     let data = tempfile::tempdir().unwrap();
     let service = Service::start(data.path(), ALL).await;
     service.client().void("before").await.unwrap();
-    let unread = reqwest::get(service.url() + ledger_dump::PATH).await.unwrap();
+    let unread = reqwest::get(service.url() + SNAPSHOT_PATH).await.unwrap();
     service.client().void("after").await.unwrap();
     let body = unread.bytes().await.unwrap();
-    let ids: Vec<_> = ledger_dump::read(&body[..]).map(|entry| entry.unwrap().transaction_id).collect();
+    let ids: Vec<_> =
+        agora_ledger::snapshot::read(&body[..]).map(|entry| entry.unwrap().transaction_id).collect();
     assert_eq!(ids, ["before"]);
     service.stop().await;
 }
@@ -324,13 +326,13 @@ async fn a_stock_soap_client_needs_only_the_wsdl() {
 async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it() {
     let cluster = Cluster::start(Shape { frontends: 1, ..Shape::SMALL });
     let (url, data) =
-        (format!("http://{}", cluster.file.financial.address), cluster.file.data_of("financial"));
+        (format!("http://{}", cluster.file.financial.members[0].address), cluster.file.data_of("financial"));
     let client = || PaymentClient::new(url.clone(), PAYMENT_TIMEOUTS).unwrap();
     let kept = authorize(&client(), "kept", 700).await.unwrap();
     let voided = authorize(&client(), "voided", 50).await.unwrap();
     client().void("voided").await.unwrap();
     let body = reqwest::get(format!("{url}/ledger/snapshot")).await.unwrap().bytes().await.unwrap();
-    let entries = ledger_dump::read(&body[..]).map(Result::unwrap);
+    let entries = agora_ledger::snapshot::read(&body[..]).map(Result::unwrap);
     assert_eq!(
         entries
             .map(|it| (it.transaction_id, it.amount_cents, it.state, it.authorization_id))
@@ -363,14 +365,18 @@ async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it()
     }
 
     let mut target = cluster.file.clone();
-    assert!(ledger_dump::restore(&target, &body[..]).is_err(), "it holds data");
+    assert!(restore(&target, &body[..]).is_err(), "it holds data");
     target.data.push("restored");
-    let error = ledger_dump::restore(&target, &body[..body.len() - 8]).unwrap_err();
+    let error = restore(&target, &body[..body.len() - 8]).unwrap_err();
     assert!(error.to_string().contains("truncated") && !target.data_of("financial").exists(), "{error}");
-    ledger_dump::restore(&target, &body[..]).unwrap();
+    restore(&target, &body[..]).unwrap();
     let service = Service::start(&target.data_of("financial"), ALL).await;
     assert_eq!(service.books().await["charged"], serde_json::json!({ "count": 1, "cents": 700 }));
     assert_eq!(authorize(&service.client(), "kept", 700).await, Ok(kept));
     assert!(!authorize(&service.client(), "voided", 50).await.unwrap().approved);
     service.stop().await;
+}
+
+fn restore(target: &agora_runtime::ClusterConfig, snapshot: &[u8]) -> anyhow::Result<()> {
+    agora_db_node::NewShop::random().restore_ledger(target, &mut agora_ledger::snapshot::postings(snapshot))
 }

@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::encoding::{DecodeContext, decode_key, encode_key, key_len, skip_field};
 use prost::{DecodeError, Message};
 
 use crate::common::{Code, Refusal};
@@ -28,6 +28,20 @@ pub trait CallMessage: Sized {
 
     /// Whether the message is well-formed, and holds a call that only a later build knows.
     fn is_unknown_call(bytes: &[u8]) -> bool;
+
+    /// The call that [`Self::decode_call`] finds in well-formed bytes, but with empty contents. It reads only the fields' keys.
+    fn peek(mut bytes: &[u8]) -> Option<Self> {
+        let (lowest, mut call) = (lowest_rank(bytes, Self::rank)?, None);
+        while !bytes.is_empty() {
+            let (field, wire_type) = decode_key(&mut bytes).ok()?;
+            skip_field(wire_type, field, &mut bytes, DecodeContext::default()).ok()?;
+            call = (Self::rank(field) == Some(lowest)).then_some((field, wire_type)).or(call);
+        }
+        // A key has at most five bytes, and the zero after it is the length of the contents.
+        let (mut empty, (field, wire_type)) = ([0; 6], call?);
+        encode_key(field, wire_type, &mut &mut empty[..]);
+        Self::decode_fields(&empty[..=key_len(field)], &|_| true).ok()
+    }
 
     /// Decodes the call that every replica finds in these bytes. Nodes use this in place of [`Message::decode`].
     fn decode_call(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -201,6 +215,19 @@ mod tests {
         let sweep = product::command::Body::Sweep(product::Sweep {});
         assert_eq!(product::Command::decode_call(&bytes), Ok(sweep.into()));
         assert!(product::Command::decode_call(&[field(10, b"\xff"), field(202, b"")].concat()).is_err());
+    }
+
+    #[test]
+    fn peeking_finds_the_call_that_decoding_does() {
+        let fields = [1, 6, 99, 101, 200, 203, 400, 999].map(|number| field(number, b""));
+        for choice in 0..512 {
+            let bytes = [1, 8, 64].map(|place| &fields[choice / place % 8][..]).concat();
+            let peeked = product::Query::peek(&bytes).and_then(|query| query.body);
+            assert_eq!(peeked, product::Query::decode_call(&bytes).unwrap().body, "{bytes:02x?}");
+        }
+        let witness = |id: &str| ledger::Query::from(ledger::query::Body::VerifyWitness(id.into()));
+        assert_eq!(ledger::Query::peek(&witness("id").encode_to_vec()), Some(witness("")));
+        assert_eq!(ledger::Query::peek(&[0xff]), None);
     }
 
     #[test]

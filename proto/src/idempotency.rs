@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use crate::common::{Idempotency, Role};
 
 /// Length of an idempotency key's hash and of a fingerprint, in bytes.
-pub const IDEMPOTENCY_HASH_BYTES: usize = 32;
+pub(crate) const IDEMPOTENCY_HASH_BYTES: usize = 32;
 
 /// SHA-256 of the parts, each preceded by its length, so that no two lists of parts collide.
 pub fn key_hash(parts: &[&[u8]]) -> [u8; IDEMPOTENCY_HASH_BYTES] {

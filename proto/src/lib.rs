@@ -93,13 +93,14 @@ pub mod system {
 
 mod address;
 mod calls;
+pub mod card;
 mod client_session;
 mod code;
 mod codec;
-mod compat;
 pub mod credential;
 mod currency;
 mod duration;
+pub mod financial;
 mod idempotency;
 mod item_id;
 pub mod keyword;
@@ -108,42 +109,20 @@ mod money;
 mod purpose;
 pub mod shop;
 mod silence;
+pub mod soap;
 pub mod spreadsheet;
 pub mod text;
 pub mod traceparent;
 
+pub use calls::{CallMessage, call_name, unknown_call_response};
 pub use client_session::{SessionCall, SessionPool};
-pub use compat::{customer, customer_extension, orders, product, product_extension};
-pub use idempotency::{IDEMPOTENCY_HASH_BYTES, key_hash};
+pub use currency::{CURRENCY_HEADER, Currency};
+pub use duration::{TimeError, TimeUnit, parse_time};
+pub use idempotency::key_hash;
 pub use item_id::ParseItemIdError;
-pub use money::{Cents, ParseCentsError};
+pub use money::Cents;
 pub use purpose::Purpose;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::calls::{CallMessage, call_name, unknown_call_response};
-    pub use crate::currency::{CURRENCY_HEADER, Currency};
-    pub use crate::duration::{TimeError, TimeUnit, parse_time};
-    pub use crate::silence::{TICKS, smoothed_rtt, until_silent_for};
-}
+pub use silence::{TICKS, smoothed_rtt, until_silent_for};
 
 /// The encoded `FileDescriptorSet` of all protocols, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
-
-/// An HTTP header of calls to the financial service: a transaction that the calling shop has on record as paid.
-#[doc(hidden)]
-pub const WITNESS_HEADER: &str = "agora-witness";
-
-/// Builds a `#[non_exhaustive]` message outside this crate. The fields that are left out have their defaults.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! message {
-    (@value $field:ident) => { $field };
-    (@value $field:ident, $value:expr) => { $value };
-    ($type:ty { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
-        let mut message = <$type>::default();
-        $(message.$field = $crate::message!(@value $field $(, $value)?);)*
-        message
-    }};
-}

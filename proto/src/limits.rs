@@ -61,9 +61,9 @@ pub const AUTHORIZATION_ID_CHARS: usize = 128;
 /// How long the deduplication table keeps a response.
 pub const ANSWER_KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Longest street of a delivery address, over all its lines.
-pub const ADDRESS_STREET_CHARS: usize = 255;
+pub(crate) const ADDRESS_STREET_CHARS: usize = 255;
 /// Longest other field of a delivery address.
-pub const ADDRESS_FIELD_CHARS: usize = 128;
+pub(crate) const ADDRESS_FIELD_CHARS: usize = 128;
 /// Longest tracking note.
 pub const TRACKING_CHARS: usize = 255;
 /// Longest SKU.
@@ -84,3 +84,7 @@ pub const CATEGORY_NAME_CHARS: usize = 255;
 pub const EVENT_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The longest that a call may wait for an order event.
 pub const EVENT_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The cluster version of the last release. Frontends send its commands, and so are ready only from it on. No older
+/// build can be a member of a group, so a majority suffices to reach it.
+pub const RELEASED_CLUSTER_VERSION: u32 = 12;

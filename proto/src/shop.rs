@@ -10,18 +10,18 @@ mod generated {
 }
 
 /// The gRPC metadata key of a stream, and the HTTP header of a call to the financial service, that holds a [`Wanted`].
-#[doc(hidden)]
 pub const HEADER: &str = "agora-shop";
 /// The key in the response metadata of such a stream that holds a [`Description`]. The stream ends when that is outdated.
-#[doc(hidden)]
 pub const DESCRIPTION_KEY: &str = "agora-shop-bin";
 
 /// A group in its shop. What a caller does not know is 0.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Identity {
+    /// The shop's id.
     pub shop: u64,
+    /// The fencing generation.
     pub generation: u64,
+    /// The cluster id.
     pub group: u64,
 }
 
@@ -40,7 +40,6 @@ impl fmt::Display for Identity {
 }
 
 /// Which group a caller wants to be served by.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Wanted {
     /// Any that is not known to be foreign.
@@ -73,8 +72,8 @@ impl Wanted {
     }
 }
 
-#[doc(hidden)]
 impl Store {
+    /// In the order of a record.
     pub const ALL: [Store; 3] = [Store::Customer, Store::Product, Store::Financial];
 
     /// Its group's name in commands and in the cluster file.
@@ -88,8 +87,8 @@ impl Store {
     }
 }
 
-#[doc(hidden)]
 impl Record {
+    /// Its entry for a store.
     pub fn holder(&self, store: Store) -> Option<&Holder> {
         match store {
             Store::Customer => self.customer.as_ref(),
@@ -100,7 +99,6 @@ impl Record {
     }
 }
 
-#[doc(hidden)]
 impl Description {
     /// The identity of the node's own group.
     pub fn identity(&self) -> Identity {

@@ -12,8 +12,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::{Context, ensure};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{major, minor};
@@ -69,7 +68,7 @@ impl Drop for Mounted {
 
 impl Disks {
     /// Drops what a dead process had not synced, if it has a disk here.
-    pub async fn lose_unsynced(&self, name: &str) -> io::Result<()> {
+    pub(crate) async fn lose_unsynced(&self, name: &str) -> io::Result<()> {
         let Some(disk) = self.0.get(name).cloned() else { return Ok(()) };
         tokio::task::spawn_blocking(move || disk.lock().lose_unsynced()).await?
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use agora_process::Role;
+use agora_runtime::Role;
 use agora_workload::network::{Direction, Flow};
 use serde::Serialize;
 

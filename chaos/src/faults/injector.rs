@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_cluster::network::{Cut, Gray, Network};
-use agora_cluster::{Checksums, Condition};
-use agora_process::Role;
+use agora_admin::{Checksums, Condition};
+use agora_runtime::Role;
+use agora_workload::network::{Cut, Gray, Network};
 use futures::TryFutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -58,7 +58,7 @@ pub enum InjectError {
 impl InjectError {
     /// Whether a process under test failed, rather than the chaos tool.
     #[must_use]
-    pub fn is_of_process(&self) -> bool {
+    pub(crate) fn is_of_process(&self) -> bool {
         matches!(self, InjectError::Cluster(error) if error.is_of_process())
     }
 }
@@ -126,20 +126,9 @@ impl Injector {
     ///
     /// # Errors
     /// A fault can't be injected or reverted, or a process does not recover.
-    pub async fn carry_out(
+    pub(crate) async fn carry_out(
         &self,
         plan: &Plan,
-        enough: &CancellationToken,
-        stop: &CancellationToken,
-    ) -> Result<(), InjectError> {
-        self.carry_out_refined(plan, &[], enough, stop).await
-    }
-
-    /// Like [`Self::carry_out`], but `gray[i]`, if present, replaces the fault of step `i`.
-    pub(crate) async fn carry_out_refined(
-        &self,
-        plan: &Plan,
-        gray: &[Gray],
         enough: &CancellationToken,
         stop: &CancellationToken,
     ) -> Result<(), InjectError> {
@@ -148,7 +137,7 @@ impl Injector {
         // Each of these is injected once, however long the recoveries before it take.
         let mut owed: BTreeSet<Fault> =
             plan.steps.iter().filter(|step| step.patient).map(|step| step.fault).collect();
-        for (index, step) in plan.steps.iter().enumerate() {
+        for step in &plan.steps {
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = enough.cancelled() => break,
@@ -177,9 +166,8 @@ impl Injector {
                 continue;
             }
             let (injector, step, stop) = (self.clone(), *step, stop.clone());
-            let gray = gray.get(index).copied();
             active.spawn(async move {
-                match (gray, names.as_slice()) {
+                match (step.gray, names.as_slice()) {
                     (Some(gray), [name]) => injector.degrade(&step, gray, name, &stop).await,
                     _ if step.fault == Fault::Roll => injector.roll(&step, &names, &stop).await,
                     _ => injector.inflict(&step, &names, &stop).await,
@@ -223,7 +211,7 @@ impl Injector {
 
     /// The processes that may be hit now.
     async fn candidates(&self, target: Target) -> Vec<String> {
-        let Ok(status) = self.cluster.probe(Checksums::Skip).await else { return Vec::new() };
+        let Ok(status) = self.cluster.status(Checksums::Skip).await else { return Vec::new() };
         let hit = self.hit.lock().clone();
         let is_member = |role| target.role().is_none_or(|wanted| wanted == role);
         let members: Vec<_> = status.processes.iter().filter(|process| is_member(process.role)).collect();
@@ -434,7 +422,7 @@ impl Injector {
     ///
     /// # Errors
     /// As [`Injector::carry_out`].
-    pub async fn cut_power(&self, stop: &CancellationToken) -> Result<(), InjectError> {
+    pub(crate) async fn cut_power(&self, stop: &CancellationToken) -> Result<(), InjectError> {
         let names = self.cluster.names();
         self.hit.lock().extend(names.iter().cloned());
         let step = Step {
@@ -444,13 +432,15 @@ impl Injector {
             pick: 0,
             lasts: Duration::ZERO,
             patient: false,
+            gray: None,
+            mishap: None,
         };
         self.inflict(&step, &names, stop).await
     }
 
     /// Lists victims that did not shut down gracefully, or had already crashed when they were to be killed.
     #[must_use]
-    pub fn unruly(&self) -> Vec<String> {
+    pub(crate) fn unruly(&self) -> Vec<String> {
         self.unruly.lock().clone()
     }
 

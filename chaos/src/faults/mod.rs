@@ -6,12 +6,11 @@ mod injector;
 pub(crate) mod mishaps;
 mod plan;
 mod resize;
-mod schedule;
+mod special;
 mod timeline;
 
-pub use agora_cluster::network::{Cut, Direction, Flow, Network};
+pub use agora_workload::network::{Cut, Direction, Flow, Network};
 pub use fault::{Fault, Target};
 pub use injector::{InjectError, Injector, Inspection};
 pub use plan::{CustomerNodes, Kind, Plan, Reach, Step};
-pub(crate) use schedule::{PlanName, Schedule};
 pub use timeline::{Bar, Entry, Happening, Timeline, bars, observe};

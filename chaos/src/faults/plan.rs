@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use agora_process::{Links, Role};
+use agora_runtime::{Links, Role};
+use agora_workload::network::Gray;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -12,6 +13,8 @@ use rand::{Rng, SeedableRng};
 use serde::Serialize;
 
 use super::fault::{Fault, Means, Target};
+use super::mishaps::{self, Mishap};
+use super::special;
 
 /// The kind of fault plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -37,6 +40,22 @@ pub enum Kind {
     Everything,
     /// Take backups while processes of every kind are killed and paused; audit them all and restore one
     Backup,
+    /// Degrade processes that still look alive: black holes for large sends, stalled connections, one-way and partial
+    /// partitions, starved CPU
+    Gray,
+    /// Cut the power of nodes, groups and the whole cluster, losing unsynced data; needs root and loop devices
+    Power,
+    /// Add and remove members of all three groups, while other members are killed, stopped and paused
+    Membership,
+    /// Empty a whole store, start a node with a stale file, put back old directories, flip bits and delete directories;
+    /// nodes must repair themselves, or `health` must notice
+    Mishaps,
+}
+
+impl std::fmt::Display for Kind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
 }
 
 /// Whether customer nodes are killed, too.
@@ -76,6 +95,20 @@ pub struct Step {
     /// The fault's duration.
     #[serde(serialize_with = "milliseconds", rename = "lasts_ms")]
     pub lasts: Duration,
+    /// The gray failure that is injected in place of the fault, which is the nearest plain one.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "gray_name")]
+    pub(crate) gray: Option<Gray>,
+    /// The same for a mishap.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "mishap_name")]
+    pub(crate) mishap: Option<Mishap>,
+}
+
+fn gray_name<S: serde::Serializer>(gray: &Option<Gray>, to: S) -> Result<S::Ok, S::Error> {
+    gray.map(|gray| gray.name()).serialize(to)
+}
+
+fn mishap_name<S: serde::Serializer>(mishap: &Option<Mishap>, to: S) -> Result<S::Ok, S::Error> {
+    mishap.map(|mishap| mishap.name()).serialize(to)
 }
 
 /// A run's faults, in time order.
@@ -120,19 +153,13 @@ impl Plan {
         // An existing cluster's ledger may have one member.
         choices.retain(|choice| reach == Reach::Everything || *choice != (Fault::Wipe, Target::Financial));
         let impossible = impossible.into_iter().map(|(fault, _)| fault).collect();
-        let mut steps = Vec::new();
-        // Even the shortest plan gets a fault.
-        let mut at = Duration::from_millis(rng.random_range(PAUSE_MS)).min(length / 3);
-        for (step, next) in opening(&choices, at, length, &mut rng) {
-            steps.push(step);
-            at = next;
-        }
-        while at + QUIET_END.min(length / 3) < length {
-            let Some((fault, target)) = choices.choose(&mut rng).copied() else { break };
-            let lasts = lasts(fault, LASTS_MS, &mut rng);
-            steps.push(Step { at, fault, target, pick: rng.random(), patient: false, lasts });
-            at += Duration::from_millis(rng.random_range(PAUSE_MS));
-        }
+        let steps = match kind {
+            Kind::Gray => special::gray_steps(length, &mut rng),
+            Kind::Power => special::power_steps(length, &mut rng),
+            Kind::Membership => special::membership_steps(length, &mut rng),
+            Kind::Mishaps => mishaps::steps(length, &mut rng),
+            _ => random_steps(&choices, length, &mut rng),
+        };
         let links = if reach == Reach::Everything { links(kind, seed) } else { Links::default() };
         Plan { kind, seed, length, reach, links, impossible, steps }
     }
@@ -173,8 +200,9 @@ impl Plan {
 
     /// Whether the plan needs link proxies.
     #[must_use]
-    pub fn cuts_links(&self) -> bool {
-        self.reach == Reach::Everything && matches!(self.kind, Kind::Partitions | Kind::Everything)
+    pub(crate) fn cuts_links(&self) -> bool {
+        self.reach == Reach::Everything
+            && matches!(self.kind, Kind::Partitions | Kind::Everything | Kind::Gray)
     }
 }
 
@@ -201,7 +229,8 @@ fn opening(
             choices.iter().filter(|(it, _)| *it == fault).map(|(_, target)| *target).collect();
         let target = *targets.choose(rng)?;
         let lasts = lasts(fault, OPENING_LASTS_MS, rng);
-        let step = Step { at, fault, target, pick: rng.random(), patient: true, lasts };
+        let step =
+            Step { at, fault, target, pick: rng.random(), patient: true, lasts, gray: None, mishap: None };
         let pause = Duration::from_millis(rng.random_range(PAUSE_MS)).min(each);
         at += pause;
         Some((step, at))
@@ -213,6 +242,32 @@ fn lasts(fault: Fault, usually: std::ops::Range<u64>, rng: &mut StdRng) -> Durat
     let range =
         if matches!(fault, Fault::KillAll | Fault::KillEverything) { GROUP_OUTAGE_MS } else { usually };
     Duration::from_millis(rng.random_range(range))
+}
+
+fn random_steps(choices: &[(Fault, Target)], length: Duration, rng: &mut StdRng) -> Vec<Step> {
+    let mut steps = Vec::new();
+    // Even the shortest plan gets a fault.
+    let mut at = Duration::from_millis(rng.random_range(PAUSE_MS)).min(length / 3);
+    for (step, next) in opening(choices, at, length, rng) {
+        steps.push(step);
+        at = next;
+    }
+    while at + QUIET_END.min(length / 3) < length {
+        let Some((fault, target)) = choices.choose(rng).copied() else { break };
+        let lasts = lasts(fault, LASTS_MS, rng);
+        steps.push(Step {
+            at,
+            fault,
+            target,
+            pick: rng.random(),
+            patient: false,
+            lasts,
+            gray: None,
+            mishap: None,
+        });
+        at += Duration::from_millis(rng.random_range(PAUSE_MS));
+    }
+    steps
 }
 
 fn links(kind: Kind, seed: u64) -> Links {
@@ -261,6 +316,8 @@ fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
             let bad = each(&[BadLinks], &[CustomerNode, CustomerGroup]);
             [nodes, minorities, links, bad, each(&[Disconnect, Slow], &FRONTENDS)].concat()
         }
+        // These have steps of their own.
+        Kind::Gray | Kind::Power | Kind::Membership | Kind::Mishaps => Vec::new(),
         Kind::Disks => {
             let groups = each(&[KillAll, Roll], &[ProductGroup, CustomerGroup]);
             let directories = each(&[Wipe, Kill], &[ProductFollower, CustomerNode]);

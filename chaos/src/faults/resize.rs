@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use agora_admin::ClusterError;
 use agora_checker::check::Check;
-use agora_cluster::{Cluster, ClusterError};
-use agora_process::Role;
+use agora_launcher::Cluster;
+use agora_runtime::Role;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

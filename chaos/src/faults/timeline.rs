@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_cluster::Checksums;
-use agora_process::Role;
+use agora_admin::Checksums;
+use agora_runtime::Role;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -208,7 +208,7 @@ fn last<'a>(bars: &'a mut [Bar], process: &str) -> Option<&'a mut Bar> {
 pub async fn observe(cluster: Subject, timeline: Arc<Timeline>, stop: CancellationToken) {
     let (mut term, mut epoch) = (None, None);
     while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-        let Some(status) = stop.run_until_cancelled(cluster.probe(Checksums::Skip)).await else { return };
+        let Some(status) = stop.run_until_cancelled(cluster.status(Checksums::Skip)).await else { return };
         let Ok(status) = status else { continue };
         let leads = status.of_role(Role::Product).filter_map(|p| Some((p.term?, p.leader.clone()?))).max();
         let coordinates =

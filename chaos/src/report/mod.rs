@@ -14,12 +14,13 @@ use agora_checker::check::Check;
 use agora_checker::readings::Readings;
 use serde::Serialize;
 
-use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan, PlanName, Schedule};
+use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan};
 
 pub use availability::{Availability, Counts, Course, FaultGap, Gap};
 pub(crate) use availability::{is_customer_write, is_product_write};
 pub use program::Program;
-pub use render::{print, print_checks};
+pub use render::print;
+pub(crate) use render::print_checks;
 
 /// A run's verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -139,19 +140,8 @@ impl Report {
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn write_page(&self, file: &File) -> std::io::Result<()> {
-        self.write_page_as(PlanName::Basic(self.plan.kind), file)
-    }
-
-    pub(crate) fn write_page_as(&self, plan: PlanName, mut file: &File) -> std::io::Result<()> {
-        file.write_all(render::page(self, plan).as_bytes())
-    }
-
-    /// [`Report::write`] with the plan's refinements.
-    pub(crate) fn write_as(&self, schedule: &Schedule, mut file: &File) -> std::io::Result<()> {
-        let mut report = serde_json::to_value(self)?;
-        report["plan"] = schedule.to_json()?;
-        file.write_all(&serde_json::to_vec(&report)?)
+    pub(crate) fn write_page(&self, mut file: &File) -> std::io::Result<()> {
+        file.write_all(render::page(self).as_bytes())
     }
 
     /// Notes on what the run skipped or could not establish.

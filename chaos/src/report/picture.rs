@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use agora_workload::internal::{Axis, Color, Mark, Panel, RGBColor, draw};
 use agora_workload::report::{ACCENT, ALARM, COLOURS, Chart};
+use agora_workload::{Axis, Color, Mark, Panel, RGBColor, draw};
 use anyhow::Result;
 
 use super::availability::{Counts, Course};

@@ -19,11 +19,11 @@ pub struct Program {
 
 impl Program {
     /// The running build.
-    pub const THIS: Program = Program {
+    pub(crate) const THIS: Program = Program {
         version: env!("CARGO_PKG_VERSION"),
         commit: option_env!("AGORA_COMMIT"),
         armed: agora_sabotage::ARMED,
-        release: agora_workload::internal::IS_OPTIMIZED,
+        release: agora_workload::IS_OPTIMIZED,
     };
 
     /// The command that runs an equivalent build. Test builds are not installed, so they need cargo.

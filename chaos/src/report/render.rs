@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use agora_checker::check::Check;
 use agora_checker::history::Event;
-use agora_workload::internal::{Block, Table, to_html, to_text};
 use agora_workload::report::{Tone, Verdict};
+use agora_workload::{Block, Table, to_html, to_text};
 
 use super::availability::KINDS;
 use super::picture::Picture;
 use super::{Availability, Ending, FaultGap, Report};
-use crate::faults::{Happening, PlanName};
+use crate::faults::Happening;
 
 const OVERLAP_NOTE: &str = "The longest gap between successes, by fault. A gap counts for every kind of fault that \
     overlaps it, whichever caused it. In brackets: the longest gap that overlapped this kind alone.";
@@ -24,11 +24,12 @@ pub fn print(report: &Report) {
 }
 
 /// Prints the checks' results, with evidence for violations.
-pub fn print_checks(checks: &[Check]) {
+pub(crate) fn print_checks(checks: &[Check]) {
     say!("{}", to_text(&self::checks(checks)));
 }
 
-pub(super) fn page(report: &Report, plan: PlanName) -> String {
+pub(super) fn page(report: &Report) -> String {
+    let plan = report.plan.kind;
     let end_ns = report.course.step_ns.saturating_mul(report.course.steps.len() as u64);
     let picture = Picture { bars: &report.bars, timeline: &report.timeline, course: &report.course, end_ns };
     let mut blocks = caveats(report);
@@ -158,7 +159,7 @@ mod tests {
     use agora_checker::check::check_history;
 
     fn page(report: &Report) -> String {
-        super::page(report, PlanName::Basic(report.plan.kind))
+        super::page(report)
     }
 
     fn escaped(text: &str) -> String {

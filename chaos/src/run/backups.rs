@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use agora_admin::Ports;
+use agora_backup::{Archive, Audit, Books, backup, restore, snapshot};
 use agora_checker::check::Check;
 use agora_checker::history::{Answer, Event, Recorder};
-use agora_cluster::backup::Archive;
-use agora_cluster::books::{Audit, Books};
-use agora_cluster::internal::{StartOptions, backup, restore, snapshot};
-use agora_cluster::{Cluster, Ports};
-use agora_process::Shutdown;
-use agora_process::internal::ClusterConfig;
+use agora_launcher::{Cluster, StartOptions};
+use agora_runtime::{ClusterConfig, Shutdown};
 use anyhow::Context;
 use tempfile::TempDir;
 use tokio::time::sleep;

@@ -3,23 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agora_cluster::internal::StartOptions;
-use agora_cluster::{Checksums, Endpoints, Ports, RunningCluster};
-use agora_process::{Role, Shutdown};
-use agora_workload::internal::{Callers, Proxies};
+use agora_admin::{Endpoints, Ports};
+use agora_launcher::{RunningCluster, StartOptions};
+use agora_runtime::Shutdown;
+use agora_workload::{Callers, Proxies};
 use anyhow::Context;
 
 use crate::arguments::RunArguments;
 use crate::collect::{Balances, Collector};
 use crate::faults::disks::Mounted;
-use crate::faults::{Network, Plan, PlanName, mishaps};
+use crate::faults::{Kind, Network, Plan, mishaps};
 use crate::subject::Subject;
-use crate::workload::Feeds;
 
 /// Time limit for an existing cluster to be ready before the run.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// The cluster version that adds the feeds of order events.
-const FEEDS_SINCE: u32 = 10;
 
 /// A new cluster's data directory.
 pub(super) enum Data {
@@ -73,7 +70,6 @@ pub(super) struct Testbed {
     pub run: String,
     /// The totals before the run.
     pub before: Balances,
-    pub feeds: Feeds,
 }
 
 impl Testbed {
@@ -90,22 +86,22 @@ impl Testbed {
         options.shutdown = shutdown.clone();
         options.config.links = plan.links.clone();
         // No other plan corrupts data, so a repair would only hide the bug that did.
-        options.config.repair.automatic = arguments.plan == PlanName::Mishaps;
-        if arguments.plan == PlanName::Mishaps {
+        options.config.repair.automatic = arguments.plan == Kind::Mishaps;
+        if arguments.plan == Kind::Mishaps {
             mishaps::configure(&mut options.config);
         }
         if arguments.tls {
             options.enable_tls(&data.join("tls"))?;
         }
         let mounted = match arguments.plan {
-            PlanName::Power => {
+            Kind::Power => {
                 Mounted::create(&options.config).context("can't mount ext4 images on loop devices")?
             }
             _ => Mounted::default(),
         };
         let (mut network, mut endpoints) = (None, Endpoints::for_cluster(&options.config));
         if plan.cuts_links() {
-            let callers = if arguments.plan == PlanName::Gray { Callers::All } else { Callers::Processes };
+            let callers = if arguments.plan == Kind::Gray { Callers::All } else { Callers::Processes };
             let proxies =
                 Proxies::start(&options.config, callers).await.context("can't start the link proxies")?;
             endpoints = Endpoints::for_cluster(&proxies.outside);
@@ -113,15 +109,7 @@ impl Testbed {
         }
         let cluster = options.start().await.context("can't start the cluster")?;
         let (cluster, run) = (Subject::Own(cluster), plan.seed.to_string());
-        Ok(Testbed {
-            cluster,
-            network,
-            endpoints,
-            mounted,
-            run,
-            before: Balances::default(),
-            feeds: Feeds::Followed,
-        })
+        Ok(Testbed { cluster, network, endpoints, mounted, run, before: Balances::default() })
     }
 
     /// Attaches to the cluster running on this data directory, which must be healthy.
@@ -131,14 +119,6 @@ impl Testbed {
         let collector = Collector::new(cluster.clone(), READY_WITHIN)?;
         collector.settle().await?;
         let before = collector.balances().await?;
-        let status = cluster.probe(Checksums::Skip).await?;
-        let version = status.furthest(Role::Customer).and_then(|node| node.cluster_version);
-        let feeds = if version >= Some(FEEDS_SINCE) {
-            Feeds::Followed
-        } else {
-            say!("Note: order events are not checked, because they need cluster version {FEEDS_SINCE}");
-            Feeds::Ignored
-        };
         // An earlier run may have had the same seed, so usernames use the time.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (endpoints, mounted) = (cluster.endpoints(), Mounted::default());
@@ -149,7 +129,6 @@ impl Testbed {
             mounted,
             run: format!("{:x}", now.as_millis()),
             before,
-            feeds,
         })
     }
 }

@@ -168,7 +168,7 @@ impl<R: Party> User<R> {
     }
 
     /// Thinks, and replaces a lost session. Returns false if the client should stop.
-    pub async fn next_turn(&mut self, stop: &CancellationToken) -> bool {
+    pub(crate) async fn next_turn(&mut self, stop: &CancellationToken) -> bool {
         while self.driver.think(stop).await {
             if self.driver.session.is_some() {
                 return true;
@@ -196,7 +196,7 @@ impl<R: Party> User<R> {
 
     /// Logs out at another frontend. If that succeeds, the next call takes the old token to the previous frontend,
     /// which must reject it too.
-    pub async fn log_out_elsewhere(&self) -> bool {
+    pub(crate) async fn log_out_elsewhere(&self) -> bool {
         let (token, previous) = (self.client.token(), switch_frontend(&self.client));
         let is_done = self.log_out().await;
         if is_done {

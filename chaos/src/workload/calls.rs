@@ -136,7 +136,7 @@ impl User<Seller> {
         self.write(Action::SetPrice(price), item.to_string(), call).await
     }
 
-    pub async fn change_units(&self, item: ItemId, by: i64) -> Done {
+    pub(crate) async fn change_units(&self, item: ItemId, by: i64) -> Done {
         let call =
             |client: SellerClient| async move { client.update_units(item, by).await.map(Answer::Units) };
         self.write(Action::AddUnits(by), item.to_string(), call).await

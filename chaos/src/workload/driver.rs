@@ -71,7 +71,7 @@ impl Driver {
     }
 
     /// Sleeps for a random think time. Returns false if the client should stop.
-    pub async fn think(&mut self, stop: &CancellationToken) -> bool {
+    pub(crate) async fn think(&mut self, stop: &CancellationToken) -> bool {
         let pause = self.pause_max.mul_f64(self.rng.random::<f64>());
         tokio::select! {
             () = stop.cancelled() => false,

@@ -78,17 +78,17 @@ impl Market {
     }
 
     /// A random item that never sells out.
-    pub fn any_plenty(&self, rng: &mut impl Rng) -> Option<Known> {
+    pub(crate) fn any_plenty(&self, rng: &mut impl Rng) -> Option<Known> {
         let items = self.items.read();
         let plenty: Vec<&Known> = items.iter().filter(|item| item.supply == Supply::Plenty).collect();
         plenty.choose(rng).map(|item| **item)
     }
 
-    pub fn announce_sale(&self, seller_id: u64, sold: Sold) {
+    pub(crate) fn announce_sale(&self, seller_id: u64, sold: Sold) {
         self.sales.lock().insert(seller_id, sold);
     }
 
-    pub fn take_sale(&self, seller_id: u64) -> Option<Sold> {
+    pub(crate) fn take_sale(&self, seller_id: u64) -> Option<Sold> {
         self.sales.lock().remove(&seller_id)
     }
 

@@ -21,8 +21,7 @@ use std::time::Duration;
 
 use agora_checker::history::Recorder;
 use agora_checker::people::People;
-use agora_db_client::Database;
-use agora_db_client::internal::Customer;
+use agora_db_client::{Customer, Database};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -39,14 +38,6 @@ pub use account::{PASSWORD, Place};
 
 /// The most sellers whose feeds are followed during the faults, so that a large run gets little more load.
 const FOLLOWERS_MAX: u32 = 4;
-
-/// Whether the workload reads the sellers' feeds of order events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Feeds {
-    Followed,
-    /// The cluster may be too old to have them.
-    Ignored,
-}
 
 /// The workload's client mix and pace.
 #[derive(Clone, Debug)]
@@ -86,21 +77,15 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Creates the accounts and the initial items.
+    /// Creates the accounts and the initial items, with clients that trust `ca_cert`.
     ///
     /// # Errors
     /// A setup call fails.
-    pub async fn set_up(place: &Place, size: &Size, recorder: &Arc<Recorder>) -> anyhow::Result<Self> {
-        Self::set_up_with_ca(place, size, recorder, None, Feeds::Ignored).await
-    }
-
-    /// Like [`Self::set_up`], with clients that trust `ca_cert` and may read the feeds.
-    pub(crate) async fn set_up_with_ca(
+    pub async fn set_up(
         place: &Place,
         size: &Size,
         recorder: &Arc<Recorder>,
         ca_cert: Option<PathBuf>,
-        feeds: Feeds,
     ) -> anyhow::Result<Self> {
         let (place, recorder, pause_max) = (place.clone(), Arc::clone(recorder), size.pause_max);
         let (give_up, market, people) = Default::default();
@@ -131,21 +116,19 @@ impl Workload {
         }
         let visitor = Box::new(Visitor::set_up(&mut setup)?);
         let mut fresh_readers = Vec::<Box<dyn Actor>>::new();
-        if feeds == Feeds::Followed {
-            // The sellers who sell have signed up first.
-            for (index, seller) in (0..).zip(setup.people.sellers.clone()) {
-                if index < size.sellers.min(FOLLOWERS_MAX) {
-                    let follower = Follower::new(setup.user(seller.clone())?, setup.give_up.clone());
-                    actors.push(Box::new(follower.set_up().await?));
-                }
-                fresh_readers.push(Box::new(Follower::new(setup.user(seller)?, setup.give_up.clone())));
+        // The sellers who sell have signed up first.
+        for (index, seller) in (0..).zip(setup.people.sellers.clone()) {
+            if index < size.sellers.min(FOLLOWERS_MAX) {
+                let follower = Follower::new(setup.user(seller.clone())?, setup.give_up.clone());
+                actors.push(Box::new(follower.set_up().await?));
             }
+            fresh_readers.push(Box::new(Follower::new(setup.user(seller)?, setup.give_up.clone())));
         }
         Ok(Workload { actors, fresh_readers, visitor, people: setup.people, give_up: setup.give_up })
     }
 
     /// Adds an operator, who disables and enables accounts in this database.
-    pub(crate) fn operated_through(mut self, database: Database<Customer>) -> Self {
+    pub(crate) fn with_operator(mut self, database: Database<Customer>) -> Self {
         self.visitor.operator = Some(database);
         self
     }
@@ -178,11 +161,8 @@ impl Workload {
 
     /// Makes final reads of the session carts and saved carts, which only the clients can see, and of what
     /// is left in the feeds that they follow.
-    pub async fn look_back(&mut self) {
-        self.look_back_within(Duration::MAX).await;
-    }
-
-    /// The same, but returns false at the first client that takes longer than `limit`. Each of the others would wait
+    ///
+    /// Returns false at the first client that takes longer than `limit`. Each of the others would wait
     /// for minutes too.
     pub(crate) async fn look_back_within(&mut self, limit: Duration) -> bool {
         look_back(&mut self.actors, limit, &self.give_up).await

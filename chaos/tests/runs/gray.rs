@@ -26,7 +26,7 @@ fn writes_continue_under_gray_faults() {
 fn writes_continue_under_gray_faults_with_tls() {
     let (run, report) = Run::holds("--plan gray --tls", 45, seed() + 1, None);
     assert_black_holes_outlasted_the_check(&report);
-    assert!(agora_process::ClusterFile::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
+    assert!(agora_runtime::ClusterConfig::read(&run.data().join("cluster.toml")).unwrap().tls.is_some());
 }
 
 /// The violations of a run in which these nodes look healthy and refuse all writes for over a minute.

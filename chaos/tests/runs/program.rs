@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use agora_cluster::{Cluster, Ports, StartOptions};
+use agora_admin::Ports;
+use agora_launcher::StartOptions;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
@@ -179,8 +180,8 @@ async fn an_existing_cluster_survives(runs: usize, configure: impl FnOnce(&mut S
     options.program = Some(env!("CARGO_BIN_EXE_chaos").into());
     options.ready_within = TIMEOUT;
     configure(&mut options);
-    let cluster = Cluster::start(options).await.unwrap();
-    let _control = agora_cluster::serve_control(cluster.clone(), CancellationToken::new()).unwrap();
+    let cluster = options.start().await.unwrap();
+    let _control = agora_launcher::serve_control(cluster.clone(), CancellationToken::new()).unwrap();
 
     let seed = seed();
     let run = |plan: &'static str| {

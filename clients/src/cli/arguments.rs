@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_proto::internal::TimeUnit::Seconds;
+use agora_proto::TimeUnit::Seconds;
 use clap::{Args, Command, Parser, Subcommand};
 
 use super::program::Metadata;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agora_catalog::typed::SignedPrice;
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 
 use super::failure::CliError;
 use crate::model::Page;

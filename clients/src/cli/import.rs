@@ -56,14 +56,16 @@ pub(super) struct ImportArguments {
 
 impl ImportArguments {
     pub fn checked(mut self) -> Result<Self, CliError> {
-        let mut options = ImportOptions::default();
-        options.long_names = if self.truncate { LongNames::Truncate } else { LongNames::Refuse };
-        options.skip_invalid = self.skip_invalid;
-        options.default_quantity = self.default_quantity;
-        options.ignore_currency = self.ignore_currency;
-        options.update = self.update;
-        options.map = self.map.clone();
-        options.encoding = self.encoding.clone();
+        let mut options = ImportOptions {
+            long_names: if self.truncate { LongNames::Truncate } else { LongNames::Refuse },
+            skip_invalid: self.skip_invalid,
+            default_quantity: self.default_quantity,
+            ignore_currency: self.ignore_currency,
+            update: self.update,
+            map: self.map.clone(),
+            encoding: self.encoding.clone(),
+            ..ImportOptions::default()
+        };
         let unreadable =
             |why: String| CliError::Local(format!("can't import {}: {why}", self.file.display()));
         let bytes = read(&self.file).map_err(|error| unreadable(error.to_string()))?;

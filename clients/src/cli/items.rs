@@ -1,6 +1,6 @@
 //! Item, category and rating output, shared by both roles.
 
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 use serde_json::json;
 
 use super::failure::CliError;

@@ -26,7 +26,6 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::{Buyer, Seller};
-#[doc(hidden)]
 pub use reader::reader_gone;
 
 /// Runs the `buyer` CLI. The first argument is the program name.
@@ -52,7 +51,6 @@ pub fn seller_command() -> clap::Command {
 }
 
 /// The password for `agora reset-password`, from `AGORA_NEW_PASSWORD`, a prompt or standard input.
-#[doc(hidden)]
 pub fn new_password() -> Result<String, impl std::error::Error + Send + Sync + 'static> {
     let given = std::env::var_os("AGORA_NEW_PASSWORD").map(OsString::into_string).transpose();
     let given = given.map_err(|_| failure::CliError::Local("AGORA_NEW_PASSWORD is not UTF-8".into()))?;

@@ -1,7 +1,6 @@
 //! A command's output, as text and as JSON.
 
-use agora_proto::Cents;
-use agora_proto::internal::Currency;
+use agora_proto::{Cents, Currency};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -15,10 +15,12 @@ mod text;
 pub(crate) use account::{AccountCreated, Credentials, OpenedSession};
 pub use account::{NewAccount, Session};
 pub use agora_catalog::{Condition, ItemDetails, NewItem};
+#[cfg(feature = "cli")]
+pub(crate) use cart::TitledCart;
+#[cfg(feature = "cli")]
+pub(crate) use cart::TitledLine;
 pub use cart::{Cart, CartLine, Expected, SavedCart};
 pub(crate) use cart::{ItemUnits, SaveCart};
-#[cfg(feature = "cli")]
-pub(crate) use cart::{TitledCart, TitledLine};
 pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};
 pub(crate) use details::{Uncategorized, WithDetails};
 pub use event::{Event, EventKind, EventPage, EventStart};

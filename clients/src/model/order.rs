@@ -97,7 +97,7 @@ impl clap::ValueEnum for LineStatus {
     }
 }
 
-/// What has happened to a line since it was bought. A frontend that predates orders reports every line as paid.
+/// What has happened to a line since it was bought.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -136,8 +136,7 @@ pub struct Order {
     /// The amount paid, before any refund.
     #[serde(with = "text")]
     pub total: Cents,
-    /// The amount paid back, without [pending refunds](LineState::refund_pending). An older frontend does not
-    /// report it.
+    /// The amount paid back, without [pending refunds](LineState::refund_pending).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "text::serialize_some", deserialize_with = "text::deserialize_some")]
     pub refunded: Option<Cents>,

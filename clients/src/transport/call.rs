@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::seq::IteratorRandom;
@@ -20,7 +20,7 @@ use super::budget::Budget;
 use super::frontends::Frontends;
 use super::late::{InFlight, Late, Reply};
 use super::request::{Answer, Request, TimeoutClass};
-use crate::error::{Error, Failure, Problem};
+use crate::error::{Error, Failure};
 use crate::options::{ClientOptions, Start};
 
 /// The delay when a response has no `Retry-After`.
@@ -194,8 +194,7 @@ impl Transport {
             biased;
             outcome = &mut in_flight => return match outcome {
                 Outcome::Answered { status, body, currency } => {
-                    let reply = Reply { frontend: index, status, body, currency };
-                    if status == 404 && request.is_recent_route { run.not_found(reply) } else { Ok(Step::Answered(reply)) }
+                    Ok(Step::Answered(Reply { frontend: index, status, body, currency }))
                 }
                 Outcome::Failed(failed) => run.failed(index, failed).map(|()| Step::Failed),
             },
@@ -255,8 +254,6 @@ struct Run<'a> {
     server_errors: usize,
     /// Frontends whose certificate was refused. Once that is all of them, retrying does not help.
     untrusted: BTreeSet<usize>,
-    /// Frontends that lack the route. Once that is all of them, their answer is final.
-    outdated: BTreeSet<usize>,
     /// The next attempt is the call's first failover, and is exempt from the retry budget: all calls in
     /// flight at a failed frontend need one, and none gets two.
     free_retry: bool,
@@ -282,7 +279,6 @@ impl<'a> Run<'a> {
             hedging: None,
             server_errors: 0,
             untrusted: BTreeSet::new(),
-            outdated: BTreeSet::new(),
             free_retry: false,
             not_before: None,
             reason: "the deadline passed before the first attempt".into(),
@@ -347,21 +343,6 @@ impl<'a> Run<'a> {
         if let Some(code) = code {
             self.refusal = Some((failed.reason.clone(), code, failed.fault));
         }
-    }
-
-    /// Fails over from a frontend that lacks the route, while another one may have it.
-    fn not_found(&mut self, reply: Reply) -> Result<Step<'a>, GiveUp> {
-        let (frontends, index) = (&self.transport.frontends, reply.frontend);
-        self.outdated.insert(index);
-        if Problem::read(&reply.body).code != "not_found" || self.outdated.len() == frontends.len() {
-            return Ok(Step::Answered(reply));
-        }
-        let reason = format!("{} has no such call, and may be of an older version", frontends.url(index));
-        self.failed(
-            index,
-            Failed { reason, effect: Effect::None, fault: Fault::Busy { retry_after: None } },
-        )?;
-        Ok(Step::Failed)
     }
 
     fn failed(&mut self, index: usize, failed: Failed) -> Result<(), GiveUp> {

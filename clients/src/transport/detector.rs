@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use agora_proto::internal::{smoothed_rtt, until_silent_for};
+use agora_proto::{smoothed_rtt, until_silent_for};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep};
 

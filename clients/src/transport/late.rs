@@ -4,7 +4,7 @@
 use std::pin::Pin;
 use std::task::Poll;
 
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 
 use super::attempt::{Effect, Failed, Outcome};
 use crate::error::Problem;

@@ -24,8 +24,6 @@ pub(crate) struct Request {
     /// How long the frontend may hold back its answer, in whole seconds. Unless it is zero, the call is a long poll.
     /// Only the first attempt waits, so that retries have the usual timeouts.
     pub wait: Duration,
-    /// Older frontends lack the route, so their `not_found` is a reason to fail over during a rolling upgrade.
-    pub is_recent_route: bool,
 }
 
 /// Selects the timeout of each attempt.
@@ -50,7 +48,6 @@ impl Request {
             purpose: None,
             timeout: TimeoutClass::Default,
             wait: Duration::ZERO,
-            is_recent_route: false,
         }
     }
 

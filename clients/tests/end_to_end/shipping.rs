@@ -7,9 +7,9 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs};
 
+use agora_admin::Endpoints;
 use agora_clients::model::{Card, Condition, EventKind, EventStart, NewAccount, NewItem};
 use agora_clients::{BuyerClient, Cents, Client, ClientOptions, ItemId, Role, SellerClient};
-use agora_cluster::Endpoints;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::io::AsyncReadExt;

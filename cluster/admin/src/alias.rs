@@ -1,6 +1,6 @@
 //! Aliases, such as `product-leader`, that name a process by its current role.
 
-use agora_process::Role;
+use agora_runtime::Role;
 
 use crate::error::ClusterError;
 use crate::status::{ClusterStatus, Condition, ProcessStatus};

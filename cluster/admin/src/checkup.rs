@@ -6,9 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use agora_identity::RECORD_VERSION;
 use agora_net::{Usage, Validity};
-use agora_process::internal::ClusterConfig;
-use agora_process::{Role, Tls};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
+use agora_runtime::{ClusterConfig, Role, Tls};
 use futures::future::{join, join_all};
 
 use crate::discovery::{add_unlisted_voters, unprobed_voters};
@@ -50,7 +49,6 @@ struct Checked {
 impl Checkup {
     /// Also corrects `status`: a process that fails a write, presents an invalid certificate or does not serve the shop
     /// is not ready. Voters that it lacks are added.
-    #[doc(hidden)]
     pub async fn full(config: &ClusterConfig, status: &mut ClusterStatus) -> Checkup {
         let mut admin = Checked::default();
         match tls::on_disk(config, Tls::ADMIN).pop() {
@@ -128,7 +126,6 @@ impl Checkup {
     }
 
     /// Checks only which processes gave no status because of TLS.
-    #[doc(hidden)]
     pub async fn of_tls(config: &ClusterConfig, status: &ClusterStatus) -> Checkup {
         let Ok(prober) = Prober::for_cluster(config) else { return Checkup::default() };
         let checks = status.processes.iter().map(|process| async {
@@ -220,7 +217,7 @@ impl Checked {
     async fn check_node(&mut self, prober: &Prober, node: &ProcessStatus) {
         if node.ready {
             match prober.probe_write(node.role, &node.address).await {
-                Ok(write) => self.write = write,
+                Ok(write) => self.write = Some(write),
                 Err(why) => self.error = Some(format!("can't probe writes: {why}")),
             }
         }

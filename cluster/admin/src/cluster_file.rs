@@ -5,9 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use agora_net::HostPort;
-use agora_process::internal::{ClusterConfig, Endpoint};
-use agora_process::{ClusterFileError, Role};
 use agora_proto::database::RaftMember;
+use agora_runtime::{ClusterConfig, ClusterFileError, Endpoint, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::error::ClusterError;

@@ -2,9 +2,8 @@
 //! moved or added since.
 
 use agora_net::HostPort;
-use agora_process::internal::{ClusterConfig, Endpoint};
-use agora_process::{ClusterFileError, Role};
 use agora_proto::database::{MovedMember, RaftMember};
+use agora_runtime::{ClusterConfig, ClusterFileError, Endpoint, Role};
 use futures::future::{join, join_all};
 
 use crate::prober::{Checksums, PROBE_TIMEOUT, Prober, reported_members};

@@ -1,12 +1,11 @@
 //! The error type of the operator's commands and the launcher. Messages say what to do next.
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use agora_net::{AddressError, HostPort};
-use agora_process::{ClusterFileError, Role};
+use agora_runtime::{ClusterFileError, Role};
 
 /// A failed cluster operation.
 #[derive(Debug, thiserror::Error)]
@@ -128,64 +127,61 @@ pub enum ClusterError {
         path: PathBuf,
     },
     /// Peers could not connect to this address.
-    #[error("{at} is not an address that peers can connect to: give a specific host and port", at = shown(*address))]
+    #[error("{address} is not an address that peers can connect to: give a specific host and port")]
     NoAddress {
         /// The address.
-        address: SocketAddr,
+        address: HostPort,
     },
     /// The node already has the requested address.
-    #[error("{name} is already at {at}; omit --address to replace it in place", at = shown(*address))]
+    #[error("{name} is already at {address}; omit --address to replace it in place")]
     AlreadyThere {
         /// The node.
         name: String,
         /// Its address.
-        address: SocketAddr,
+        address: HostPort,
     },
     /// The address is that of another node of the group, which an earlier attempt may have added.
     #[error(
-        "{at} is the address of {other}. If that node replaces {name}, finish with `agora \
-         remove-node {name}`; otherwise choose another address",
-        at = shown(*address)
+        "{address} is the address of {other}. If that node replaces {name}, finish with `agora \
+         remove-node {name}`; otherwise choose another address"
     )]
     AddressOfPeer {
         /// The node to move.
         name: String,
         /// The address.
-        address: SocketAddr,
+        address: HostPort,
         /// The node that has the address.
         other: String,
     },
     /// The address is that of another process.
-    #[error("{at} is the address of {other}; choose another one for {name}", at = shown(*address))]
+    #[error("{address} is the address of {other}; choose another one for {name}")]
     AddressOfAnother {
         /// The node to move.
         name: String,
         /// The address.
-        address: SocketAddr,
+        address: HostPort,
         /// The process that has the address.
         other: String,
     },
     /// The node is still running outside this launcher.
     #[error(
-        "{name} still runs at {at}, outside this launcher: stop it there first with `agora kill \
-         {name}`; nothing was changed",
-        at = shown(*address)
+        "{name} still runs at {address}, outside this launcher: stop it there first with `agora kill \
+         {name}`; nothing was changed"
     )]
     StillRuns {
         /// The node.
         name: String,
         /// Its address.
-        address: SocketAddr,
+        address: HostPort,
     },
     /// A member of a Raft group must be moved by the launcher at its destination.
     #[error(
-        "{at} is not on this machine: to move a product or financial node, run this command on the destination \
-         machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)",
-        at = shown(*address)
+        "{address} is not on this machine: to move a product or financial node, run this command on the destination \
+         machine. (Its launcher needs a cluster file with at least one local process, such as a frontend)"
     )]
     NotOnThisMachine {
         /// The destination.
-        address: SocketAddr,
+        address: HostPort,
     },
     /// The group is too small to remove a node.
     #[error(
@@ -318,10 +314,10 @@ pub enum ClusterError {
         says: String,
     },
     /// There is no port for a new node.
-    #[error("none of the {tried} ports above {at} is free", at = shown(*address))]
+    #[error("none of the {tried} ports above {address} is free")]
     NoPortAbove {
         /// The address of the last node.
-        address: SocketAddr,
+        address: HostPort,
         /// How many were tried.
         tried: u16,
     },
@@ -346,12 +342,12 @@ pub enum ClusterError {
         paused: Vec<String>,
     },
     /// The process runs on another machine.
-    #[error("{name} is not a process of this launcher: its address {at} is elsewhere", at = shown(*address))]
+    #[error("{name} is not a process of this launcher: its address {address} is elsewhere")]
     Elsewhere {
         /// The process.
         name: String,
         /// Its address.
-        address: SocketAddr,
+        address: HostPort,
     },
     /// A signal could not be sent.
     #[error("can't signal {name}: {error}")]
@@ -363,24 +359,13 @@ pub enum ClusterError {
     },
 }
 
-/// An address as a [`ClusterError`] or another message to the operator holds it, which is only ever [`shown`].
-#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "their fields are `SocketAddr`s")]
-pub fn reported(address: &HostPort) -> SocketAddr {
-    agora_net::Address::of(address).0
-}
-
-/// The inverse of [`reported`].
-pub fn shown(address: SocketAddr) -> HostPort {
-    address.into()
-}
-
 /// An address that can't be bound.
 #[derive(Debug)]
 pub struct Taken {
     /// The process that needs it.
     pub name: String,
     /// The address.
-    pub address: SocketAddr,
+    pub address: HostPort,
     /// The error from `bind`.
     pub error: io::Error,
 }
@@ -388,7 +373,6 @@ pub struct Taken {
 impl std::fmt::Display for Taken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Taken { name, address, error } = self;
-        let address = shown(*address);
         match error.kind() {
             io::ErrorKind::AddrInUse => {
                 write!(f, "port {} is taken, and {name} needs it ({address})", address.port())

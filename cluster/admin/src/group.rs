@@ -7,16 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_net::HostPort;
-use agora_process::Role;
-use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::alarm::Kind;
 use agora_proto::database::change_seat_reply::Outcome;
 use agora_proto::database::{ChangeSeatRequest, RaftMember};
+use agora_runtime::{ClusterConfig, Endpoint, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster_file::without_node;
 use crate::discovery::{add_unlisted_voters, known_members};
-use crate::error::{ClusterError, reported};
+use crate::error::ClusterError;
 use crate::prober::Prober;
 use crate::status::{ClusterStatus, ProcessStatus};
 use crate::survey::Survey;
@@ -119,12 +118,12 @@ impl Group<'_> {
     /// Checks that peers could reach a node at `to`, and that no process has that address.
     pub fn check_destination(&self, name: &str, to: &HostPort) -> Result<(), ClusterError> {
         if !to.is_dialable() {
-            return Err(ClusterError::NoAddress { address: reported(to) });
+            return Err(ClusterError::NoAddress { address: to.clone() });
         }
         let Some((role, other, _)) = self.config.processes().find(|(.., at)| *at == to) else {
             return Ok(());
         };
-        let (name, other, address) = (name.to_owned(), other.to_owned(), reported(to));
+        let (name, other, address) = (name.to_owned(), other.to_owned(), to.clone());
         Err(if other == name {
             ClusterError::AlreadyThere { name, address }
         } else if role == self.role && role != Role::Customer {

@@ -1,7 +1,8 @@
 //! Derives the cluster's health, and remedies, from its status.
 
-use agora_process::Role;
 use agora_proto::alarm::Kind;
+use agora_proto::limits::RELEASED_CLUSTER_VERSION;
+use agora_runtime::Role;
 use serde::Serialize;
 
 use crate::checkup::Checkup;
@@ -17,7 +18,6 @@ const IN_REPAIR: &str = "in repair:";
 /// The severity. Its value is the exit status of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Level {
     /// All processes are ready.
     Healthy = 0,
@@ -29,7 +29,6 @@ pub enum Level {
 
 /// The result of a health check.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Health {
     /// The severity of the worst problem.
     #[serde(rename = "health")]
@@ -42,10 +41,9 @@ pub struct Health {
 
 impl Health {
     /// Evaluates a status and its active checks.
-    #[doc(hidden)]
     pub fn evaluate(status: &ClusterStatus, checkup: &Checkup) -> Self {
         let mut found = Vec::new();
-        for check in [last_copy, foreign, stall, database] {
+        for check in [last_copy, foreign, stall, database, outdated] {
             found.extend(Role::GROUPS.into_iter().filter_map(|role| check(status, checkup, role)));
         }
         found.extend([Role::Seller, Role::Buyer].into_iter().filter_map(|role| tier(status, checkup, role)));
@@ -133,7 +131,11 @@ pub fn is_unsettled(status: &ClusterStatus, checkup: &Checkup) -> bool {
 
 /// Whether a frontend runs, and is not ready only because a database is not.
 pub fn waits_for_database(status: &ClusterStatus, checkup: &Checkup, process: &ProcessStatus) -> bool {
-    let is_out = |role| matches!(database(status, checkup, role), Some((Level::Unavailable, _)));
+    let is_out = |role| {
+        [database, outdated]
+            .iter()
+            .any(|check| matches!(check(status, checkup, role), Some((Level::Unavailable, _))))
+    };
     matches!(process.role, Role::Buyer | Role::Seller)
         && matches!(process.condition, Condition::Up | Condition::Elsewhere)
         && !process.ready
@@ -163,7 +165,7 @@ fn foreign(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, St
 fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
     let nodes = || status.of_role(role);
     let writes: Vec<_> = nodes().filter_map(|node| checkup.write(&node.name)).collect();
-    // Older nodes and those with a bad certificate are not probed, and may be committing.
+    // Nodes whose probe failed, as with a bad certificate, may be committing.
     let unknown = nodes().filter(|node| node.ready || checkup.fails_tls(node)).count();
     let is_stalled = match writes.as_slice() {
         [] => unknown == 0 && nodes().any(|node| node.applied.is_some() && node.lasting_alarm().is_none()),
@@ -182,6 +184,23 @@ fn database(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Le
     lost_quorum(status, checkup, role)
         .map(|why| (Level::Unavailable, why))
         .or_else(|| tier(status, checkup, role))
+}
+
+/// A group that serves, but does not know the frontends' commands yet.
+fn outdated(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, String)> {
+    let node = status.of_role(role).filter(|node| node.ready).max_by_key(|node| node.cluster_version)?;
+    let version = node.cluster_version.filter(|version| *version < RELEASED_CLUSTER_VERSION)?;
+    let (level, waiting) = match role {
+        Role::Financial => (Level::Degraded, "refunds may wait"),
+        _ => (Level::Unavailable, "the frontends wait"),
+    };
+    let held_by = node.version_held_by.clone().unwrap_or_default().join(", ");
+    let problem = format!(
+        "{}: at cluster version {version}, and {waiting} for {RELEASED_CLUSTER_VERSION}, which a majority must accept; \
+         start {held_by} with this build, and without a lower `log.max_cluster_version`",
+        tier_name(role)
+    );
+    Some((level, problem))
 }
 
 fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_net::HostPort;
-use agora_process::Role;
-use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_runtime::{ClusterConfig, Endpoint, Role};
 use anyhow::{Context, bail, ensure};
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +15,7 @@ use crate::cluster_file::{NewNode, lock, new_node, with_recorded_moves, without_
 use crate::data_directory::set_aside;
 use crate::error::ClusterError;
 use crate::group::{Group, VOTERS_MIN, check_changeable, find_member};
-use crate::prober::{Checksums, Prober, RESIZABLE_SINCE};
+use crate::prober::{Checksums, Prober};
 use crate::{discovery, out, ports, tls};
 
 /// Time limit for a new node to be started, and again for it to catch up.
@@ -77,9 +76,6 @@ impl<'a> Members<'a> {
         name: Option<String>,
         address: HostPort,
     ) -> anyhow::Result<(usize, Endpoint)> {
-        if role == Role::Customer {
-            self.check_resizable().await?;
-        }
         let known = self.group(role).known_members().await;
         ensure!(
             !known.is_empty(),
@@ -93,18 +89,6 @@ impl<'a> Members<'a> {
         let (name, member_id) = listing.await?;
         self.certify(&name);
         Ok((member_id, Endpoint::new(name, address)))
-    }
-
-    /// The group would refuse too, but by then the file has keys that an older release rejects.
-    async fn check_resizable(&self) -> anyhow::Result<()> {
-        let status = discovery::discover(self.config.clone(), Checksums::Skip).await?;
-        match status.furthest(Role::Customer).and_then(|node| node.cluster_version) {
-            Some(version) if version < RESIZABLE_SINCE => bail!(
-                "adding a customer node needs cluster version {RESIZABLE_SINCE}, but version {version} is in force; \
-                 `agora status` says why"
-            ),
-            _ => Ok(()),
-        }
     }
 
     /// Removes a node.
@@ -182,7 +166,7 @@ impl<'a> Members<'a> {
 
     /// Failure is only a warning: the node's own machine may have the certificate already.
     fn certify(&self, name: &str) {
-        if let Err(agora_process::ClusterFileError::Invalid(why)) = tls::provide(&self.config, name, None) {
+        if let Err(agora_runtime::ClusterFileError::Invalid(why)) = tls::provide(&self.config, name, None) {
             out::warning(Some(why));
         }
     }

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agora_net::HostPort;
-use agora_process::internal::{ClusterConfig, Endpoint};
-use agora_process::{FreePorts, Role};
+use agora_runtime::{ClusterConfig, Endpoint, FreePorts, Role};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{ClusterError, Taken, reported};
+use crate::error::{ClusterError, Taken};
 
 /// How a standard cluster on this machine chooses its ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +163,7 @@ pub async fn check_free_within<'a>(
     for (name, address) in processes {
         while let Err(error) = try_bind(&address) {
             if Instant::now() >= until {
-                taken.push(Taken { name: name.to_owned(), address: reported(&address), error });
+                taken.push(Taken { name: name.to_owned(), address: address.clone(), error });
                 break;
             }
             sleep(RETRY_INTERVAL).await;
@@ -190,7 +189,6 @@ pub struct Endpoints {
 
 impl Endpoints {
     /// Collects them from a cluster file.
-    #[doc(hidden)]
     pub fn for_cluster(config: &ClusterConfig) -> Self {
         let urls = |endpoints: &[Endpoint]| endpoints.iter().map(|e| config.url(&e.address)).collect();
         let addresses = |endpoints: &[Endpoint]| endpoints.iter().map(|e| e.address.to_string()).collect();

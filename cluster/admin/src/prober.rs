@@ -6,13 +6,10 @@ use std::error::Error;
 use std::io;
 use std::time::Duration;
 
-use agora_db_client::internal::{STATUS_BYTES_MAX, ShopView};
-use agora_db_client::{Database, Options, Schema};
+use agora_db_client::{Database, Options, STATUS_BYTES_MAX, Schema, ShopView};
 use agora_identity::Store;
-use agora_identity_wire::Wire;
+use agora_identity::wire::Wire;
 use agora_net::{Credentials, Dialer, HostPort, Validity};
-use agora_process::internal::ClusterConfig;
-use agora_process::{ClusterFileError, Role, Tls};
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
 use agora_proto::alarm::alarms_client::AlarmsClient;
@@ -23,9 +20,9 @@ use agora_proto::database::status_reply::Group;
 use agora_proto::database::{
     ChangeSeatReply, ChangeSeatRequest, MovedMember, RaftMember, StatusReply, StatusRequest,
 };
-use agora_proto::message;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description, Standing};
+use agora_runtime::{ClusterConfig, ClusterFileError, Role, Tls};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tonic::Code;
@@ -46,7 +43,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
 /// Before this cluster version, the customer group's members are those of the cluster file.
-pub(crate) const RESIZABLE_SINCE: u32 = 7;
+const RESIZABLE_SINCE: u32 = 7;
 
 /// Why a probe brought no answer.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -99,7 +96,6 @@ pub struct Access(Option<Credentials>);
 
 impl Access {
     /// Loads the admin certificate, if TLS is on.
-    #[doc(hidden)]
     pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
         let credentials = config.credentials(Tls::ADMIN);
         credentials.map(Access).map_err(|error| ClusterFileError::Invalid(error.to_string()))
@@ -116,7 +112,6 @@ impl Access {
     }
 
     /// A client of the shop's group with this role.
-    #[doc(hidden)]
     pub fn database<S: Schema>(&self, config: &ClusterConfig, role: Role) -> Database<S> {
         let nodes = config.endpoints(role).iter().map(|node| (node.name.clone(), node.address.clone()));
         let options = Options { moves: config.moves.clone(), ..Options::default() };
@@ -141,7 +136,6 @@ pub struct Prober {
 
 impl Prober {
     /// A prober with this cluster's admin credentials.
-    #[doc(hidden)]
     pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
         let access = Access::for_cluster(config)?;
         Ok(Prober {
@@ -162,7 +156,6 @@ impl Prober {
     }
 
     /// Like [`Self::ready`], but a node must also serve a shop, which a new group does only once the stores have met.
-    #[doc(hidden)]
     pub async fn serves_shop(&self, role: Role, address: &HostPort) -> Result<(), String> {
         self.ready(role, address).await?;
         if !role.is_group() {
@@ -174,23 +167,21 @@ impl Prober {
         }
     }
 
-    /// What a node says of its group and its shop. `None` if it predates the call.
+    /// What a node says of its group and its shop. `None` from another payment service.
     pub(crate) async fn describe(
         &self,
         role: Role,
         address: &HostPort,
     ) -> Result<Option<Description>, ProbeError> {
         match call(PROBE_TIMEOUT, self.shop(role, address)?.describe(DescribeRequest::default())).await? {
-            Err(status) if is_unknown_call(&status) => Ok(None),
-            Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => Ok(None),
+            Err(_) if self.is_external(role, address).await => Ok(None),
             reply => reply.map(Some).map_err(|status| ProbeError::Failed(describe(&status))),
         }
     }
 
     /// The other stores that a node can't reach now. `None` if it does not say.
     pub(crate) async fn unreachable_from(&self, role: Role, address: &HostPort) -> Option<Vec<Store>> {
-        let (mut client, request) =
-            (self.shop(role, address).ok()?, message!(DescribeRequest { check_links: true }));
+        let (mut client, request) = (self.shop(role, address).ok()?, DescribeRequest { check_links: true });
         let described = call(CHECK_TIMEOUT, client.describe(request)).await.ok()?.ok()?;
         Some(described.unreachable.iter().filter_map(Store::from_wire).collect())
     }
@@ -200,27 +191,23 @@ impl Prober {
         Ok(ShopClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX))
     }
 
-    /// A node's alarms. One that predates the call has none.
-    #[doc(hidden)]
+    /// A node's alarms.
     pub async fn alarms(&self, role: Role, address: &HostPort) -> Result<Vec<Alarm>, String> {
         let mut client =
             AlarmsClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
         match call(PROBE_TIMEOUT, client.list(ListRequest::default())).await? {
             Ok(reply) => Ok(Alarm::shown(reply.alarms)),
-            Err(status) if is_unknown_call(&status) => Ok(Vec::new()),
             Err(status) => Err(describe(&status)),
         }
     }
 
     /// A node's alarms as it sends them, with the progress of a snapshot and its recent repairs.
-    #[doc(hidden)]
     pub async fn condition(&self, role: Role, address: &HostPort) -> Option<ListReply> {
         let mut client = AlarmsClient::new(self.channel(role, address).ok()?);
         call(PROBE_TIMEOUT, client.list(ListRequest::default())).await.ok()?.ok()
     }
 
     /// A group member's status, `None` from any other process that is ready, or why there is neither.
-    #[doc(hidden)]
     pub async fn report(
         &self,
         role: Role,
@@ -240,22 +227,20 @@ impl Prober {
             return self.ask_http(role, address, "readyz").await.map(|()| None);
         }
         match self.call_status(role, address, request).await? {
-            Err(_) if role == Role::Financial && self.is_unreplicated_ledger(address).await => {
+            Err(_) if self.is_external(role, address).await => {
                 self.ask_http(role, address, "healthz").await.map(|()| None)
             }
             reply => reply.map(Some).map_err(|status| ProbeError::Failed(describe(&status))),
         }
     }
 
-    /// A financial service that is not a group speaks no gRPC, and lacks this route.
-    async fn is_unreplicated_ledger(&self, address: &HostPort) -> bool {
-        self.get(Role::Financial, address, "members")
-            .await
-            .is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
+    /// Whether another payment service is in the ledger's place. It speaks no gRPC, and lacks this route.
+    async fn is_external(&self, role: Role, address: &HostPort) -> bool {
+        role == Role::Financial
+            && self.get(role, address, "members").await.is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
     }
 
     /// Fills `status` in from a probe. Returns the moved customer nodes that the process knows of.
-    #[doc(hidden)]
     pub async fn fill(
         &self,
         status: &mut ProcessStatus,
@@ -265,7 +250,6 @@ impl Prober {
     }
 
     /// Fills the status of a group's member in, with its checksum at this position.
-    #[doc(hidden)]
     pub async fn fill_at(&self, status: &mut ProcessStatus, checksum_at: u64) -> Result<(), String> {
         self.fill_by(status, StatusRequest { checksum: true, checksum_at }).await.map(drop)
     }
@@ -332,23 +316,22 @@ impl Prober {
         }
     }
 
-    /// A node's latest epochs or terms, and its broken links. `None` if it is silent or predates the call.
+    /// A node's latest epochs or terms, and its broken links. `None` if it is silent.
     pub async fn inspect(&self, role: Role, address: &HostPort) -> Option<Inspection> {
         inspect(self.channel(role, address).ok()?, PROBE_TIMEOUT).await
     }
 
-    /// Has a node replicate a no-op. `None` if it predates the call.
+    /// Has a node replicate a no-op.
     pub(crate) async fn probe_write(
         &self,
         role: Role,
         address: &HostPort,
-    ) -> Result<Option<ProbeWriteReply>, String> {
+    ) -> Result<ProbeWriteReply, String> {
         let mut client =
             DiagnosticsClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
-        match call(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await? {
-            Err(status) if is_unknown_call(&status) => Ok(None),
-            reply => reply.map(Some).map_err(|status| describe(&status)),
-        }
+        call(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {}))
+            .await?
+            .map_err(|status| describe(&status))
     }
 
     /// Whether a process gave no status because either side refuses the other's certificate. It calls again,
@@ -444,11 +427,6 @@ pub async fn reported_members(channel: Channel, timeout: Duration) -> Option<Vec
 async fn inspect(channel: Channel, timeout: Duration) -> Option<Inspection> {
     let mut client = DiagnosticsClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
     call(timeout, client.inspect(InspectRequest {})).await.ok()?.ok()
-}
-
-/// With TLS, a node takes a call that it does not know for one of its peers'.
-fn is_unknown_call(status: &tonic::Status) -> bool {
-    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
 /// Awaits a gRPC call. The outer error says that it timed out.

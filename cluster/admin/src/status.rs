@@ -1,15 +1,14 @@
 //! A cluster's status: each process's state, and what it reports about itself.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use agora_net::HostPort;
-use agora_process::Role;
 use agora_proto::alarm::{self, Kind};
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{RaftMember, StatusReply};
+use agora_runtime::Role;
 use serde::{Deserialize, Serialize};
 
 /// A snapshot of all processes.
@@ -51,7 +50,7 @@ impl ClusterStatus {
     }
 
     /// Whether a node's group works, and has it neither as a voter nor as a learner.
-    pub fn is_no_member(&self, node: &ProcessStatus) -> bool {
+    pub(crate) fn is_no_member(&self, node: &ProcessStatus) -> bool {
         let lacks_it = |other: &ProcessStatus| {
             let mut members = other.voters.iter().chain(&other.learners).flatten();
             other.voters.is_some() && members.all(|name| *name != node.name)
@@ -78,7 +77,7 @@ impl ClusterStatus {
     }
 
     /// The number of a group's voters or, if no node reports them, of its nodes in the cluster file.
-    pub fn group_size(&self, role: Role) -> usize {
+    pub(crate) fn group_size(&self, role: Role) -> usize {
         self.voters(role).map_or_else(|| self.of_role(role).count(), Vec::len)
     }
 

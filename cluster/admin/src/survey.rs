@@ -2,11 +2,10 @@
 
 use agora_identity::Store;
 use agora_identity::caller::{Answer, Choice, Reason, Verdict};
-use agora_identity_wire::{Wire, satisfies};
-use agora_process::Role;
-use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_identity::wire::{Wire, satisfies};
 use agora_proto::alarm::Kind;
 use agora_proto::shop::{Description, Identity, Standing};
+use agora_runtime::{ClusterConfig, Endpoint, Role};
 use futures::future::join_all;
 
 use crate::prober::{ProbeError, Prober};
@@ -90,7 +89,7 @@ impl Survey {
     fn of(replies: Vec<(Role, Endpoint, Reply)>) -> Survey {
         let answer = |reply: &Reply| match reply.as_ref().map(|it| it.as_ref().map(Wire::from_wire)) {
             Ok(Some(Some(node))) => Answer::Described(Box::new(node)),
-            Ok(None) => Answer::Older,
+            Ok(None) => Answer::External,
             _ => Answer::Silent,
         };
         let answers: Vec<_> =
@@ -194,7 +193,6 @@ impl Survey {
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::message;
     use agora_proto::shop::Record;
 
     use super::*;
@@ -212,10 +210,18 @@ mod tests {
                 // An empty node that has not joined yet.
                 _ => (Standing::Starting, 0, 0, 0),
             };
-            let record = (shop != 0).then(|| message!(Record { id: shop }));
+            let record = (shop != 0).then(|| Record { id: shop, ..Default::default() });
             let (store, standing, members) =
                 (Store::Product.to_wire(), standing.into(), vec![String::new(); members]);
-            Ok(Some(message!(Description { store, standing, group, members, record, is_new: true })))
+            Ok(Some(Description {
+                store,
+                standing,
+                group,
+                members,
+                record,
+                is_new: true,
+                ..Default::default()
+            }))
         };
         let endpoint = |index: usize| Endpoint::new(index.to_string(), ([127, 0, 0, 1], 1).into());
         Survey::of(

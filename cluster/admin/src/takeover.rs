@@ -6,13 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use agora_identity_wire::Wire;
+use agora_identity::wire::Wire;
 use agora_net::HostPort;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
-use agora_proto::message;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{Description, RecoverRequest, Standing};
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::{Context, bail, ensure};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -79,12 +77,12 @@ impl Takeover {
 
     /// Has the group make its checks, and keeps it out of service until [`Self::complete`].
     pub async fn prepare(&self) -> anyhow::Result<()> {
-        self.send(message!(RecoverRequest { group: self.group, prepare: true })).await.map(drop)
+        self.send(RecoverRequest { group: self.group, prepare: true }).await.map(drop)
     }
 
     /// Puts the group into service. Returns whether it was the shop's already.
     pub async fn complete(&self) -> anyhow::Result<bool> {
-        let was_serving = self.send(message!(RecoverRequest { group: self.group, prepare: false })).await?;
+        let was_serving = self.send(RecoverRequest { group: self.group, prepare: false }).await?;
         // The other members follow in a moment. A command that is run right after this one should not find their alarms.
         let began = Instant::now();
         for address in &self.members {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use agora_process::Shutdown;
+use agora_runtime::Shutdown;
 use anyhow::Context;
 use comfy_table::{Table, TableComponent, presets};
 
@@ -98,7 +98,7 @@ pub fn listen() -> anyhow::Result<Shutdown> {
 
 /// Parses a duration argument.
 pub fn time(text: &str) -> Result<Duration, String> {
-    agora_proto::internal::parse_time(text).map_err(|error| error.to_string())
+    agora_proto::parse_time(text).map_err(|error| error.to_string())
 }
 
 /// Reports an interrupted command, and returns its exit status.

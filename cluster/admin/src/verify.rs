@@ -1,6 +1,6 @@
 //! Compares the replicas of a group by their state checksums at a common position.
 
-use agora_process::Role;
+use agora_runtime::Role;
 use serde::Serialize;
 
 use crate::status::{ClusterStatus, ProcessStatus};

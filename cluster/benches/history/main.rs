@@ -10,10 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use agora_cluster::internal::StartOptions;
-use agora_cluster::{Checksums, Cluster, Ports};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::{Checksums, Ports};
+use agora_launcher::{Cluster, StartOptions};
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::{Context, Result, bail, ensure};
 use tokio::process::Command;
 use tokio::time::sleep;
@@ -76,7 +75,7 @@ async fn measure(cluster: &Cluster, sizes: &[u64]) -> Result<()> {
         print("peak RAM, MiB", memory_of(cluster, &nodes, "VmHWM")?);
         print("product node's RAM, MiB", memory_of(cluster, &[&config.product[0].name], "VmRSS")?);
         print("ledger's RAM, MiB", memory_of(cluster, &[&config.financial.members[0].name], "VmRSS")?);
-        let status = cluster.probe(Checksums::Skip).await;
+        let status = cluster.status(Checksums::Skip).await;
         print("disk, MiB", status.of_role(Role::Customer).flat_map(|it| it.disk_bytes).map(mebibytes));
 
         let pages = each(&nodes, async |_| shop.page_latency_p99(RUN).await).await?;

@@ -2,10 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::{Customer, Product};
-use agora_db_client::{Database, Options, Schema};
+use agora_db_client::{Customer, Database, Options, Product, Schema};
 use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentTimeouts};
-use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::common::{Idempotency, ItemId, Role};
 use agora_proto::limits::UNITS_MAX;
 use agora_proto::v1::customer::command::Body;
@@ -14,7 +12,8 @@ use agora_proto::v1::customer::{
     PurchaseCursor, PurchaseLine,
 };
 use agora_proto::v1::product::{self, CommitReservation, Condition, RegisterItem, Reserve, ReserveLine};
-use agora_proto::{Cents, key_hash, message};
+use agora_proto::{Cents, key_hash};
+use agora_runtime::{ClusterConfig, Endpoint};
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -121,7 +120,7 @@ impl Shop {
         let item = Some(ItemId { category: seller, number: 1 });
         let add = AddToCart { token_hash: token_hash.clone(), item, quantity: 1, available: Some(1) };
         self.change(Some(new_key()), Body::AddToCart(add)).await?;
-        let begin = BeginPurchase { token_hash, purchase_id: purchase_id.clone(), only_go_on: false };
+        let begin = BeginPurchase { token_hash, purchase_id: purchase_id.clone(), resume_only: false };
         self.change(None, Body::BeginPurchase(begin)).await?;
         let lines = vec![ReserveLine { item, quantity: 1 }];
         let reserve = Reserve { purchase_id: purchase_id.clone(), buyer_id, lines };
@@ -162,7 +161,8 @@ impl Shop {
     }
 
     async fn change(&self, idempotency: Option<Idempotency>, body: Body) -> Result<()> {
-        execute(&self.customer, message!(customer::Command { idempotency, body: Some(body) })).await
+        execute(&self.customer, customer::Command { idempotency, body: Some(body), ..Default::default() })
+            .await
     }
 
     async fn change_product(
@@ -170,7 +170,7 @@ impl Shop {
         idempotency: Option<Idempotency>,
         body: product::command::Body,
     ) -> Result<()> {
-        execute(&self.product, message!(product::Command { idempotency, body: Some(body) })).await
+        execute(&self.product, product::Command { idempotency, body: Some(body) }).await
     }
 }
 

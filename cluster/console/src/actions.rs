@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use agora_recorder::loss::PERCENT_MAX;
-use agora_trace::Diagram;
+use agora_admin::trace::Diagram;
+use agora_runtime::recorder::loss::PERCENT_MAX;
 use agora_workload::network::{Cut, Direction, Flow, Network};
 use agora_workload::shoppers::Shop;
 use anyhow::{Context, Result, bail, ensure};

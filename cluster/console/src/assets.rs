@@ -1,6 +1,6 @@
 //! The page's files and the manual, embedded in the program so that both work without a network.
 
-use agora_trace::{Diagram, STYLE, Styling, figures};
+use agora_admin::trace::{Diagram, STYLE, Styling, figures};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use agora_admin::Prober;
-use agora_admin::internal::Alarm;
+use agora_admin::{Alarm, Prober};
 use agora_net::HostPort;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
 use agora_proto::admin::Era;
 use agora_proto::database::{RaftMember, StatusReply, StatusRequest};
+use agora_runtime::{ClusterConfig, Role};
 use async_trait::async_trait;
 use serde::Serialize;
 
@@ -103,7 +101,6 @@ pub trait Launcher: Send + Sync {
     /// Restarts a database node without its data, and waits until it has rejoined.
     async fn wipe(&self, name: &str) -> anyhow::Result<()>;
     /// Kills a database node and flips a bit in its data. Refuses unless the rest of its group has a quorum.
-    #[doc(hidden)]
     async fn corrupt(&self, _name: &str) -> anyhow::Result<()> {
         anyhow::bail!("this launcher can't corrupt a disk")
     }

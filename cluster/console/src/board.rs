@@ -117,7 +117,7 @@ impl Board {
         receiver
     }
 
-    pub fn is_watched(&self) -> bool {
+    pub(crate) fn is_watched(&self) -> bool {
         !self.view.is_closed()
     }
 

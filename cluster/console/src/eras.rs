@@ -1,8 +1,8 @@
 //! The latest epochs and terms ("eras"), merged from all nodes: a restart loses a node's records, and only an
 //! era's leader has the complete one.
 
-use agora_process::Role;
 use agora_proto::admin;
+use agora_runtime::Role;
 use serde::Serialize;
 
 use crate::probes::Probe;
@@ -82,7 +82,7 @@ impl Era {
     }
 
     /// The end of a sentence that announces it.
-    pub fn explanation(&self) -> String {
+    pub(crate) fn explanation(&self) -> String {
         let because = self.reason.as_ref().map(|reason| format!(", because {reason}")).unwrap_or_default();
         match self.left_out.as_slice() {
             [] => format!("{because}."),

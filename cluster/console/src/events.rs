@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agora_process::Role;
+use agora_runtime::Role;
 use serde::Serialize;
 
 use crate::eras::{Era, Eras};

@@ -2,13 +2,12 @@
 //!
 //! `monitor` polls the processes, derives the `topology` and its `events`, and posts them on the `board`.
 //! `server` streams the board to pages and receives their `actions`, of which `scenes` record pictures. The crate learns of a
-//! cluster only through [`Observer`] and [`Launcher`].
+//! cluster only through [`Probing`] and [`Launcher`].
 
 mod actions;
 mod assets;
 mod backend;
 mod board;
-mod compat;
 mod eras;
 mod events;
 mod load;
@@ -30,16 +29,8 @@ use agora_workload::shoppers::Shop;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-pub use backend::{Finding, Launcher, Life, Signal};
-#[allow(clippy::disallowed_types)]
-pub use compat::{Observer, Target};
+pub use backend::{Finding, Launcher, Life, Probing, Signal};
 pub use load::CUSTOMERS_MAX;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::backend::Probing;
-}
 
 /// What the page may do.
 pub enum Mode {
@@ -72,8 +63,7 @@ impl Console {
     ///
     /// # Errors
     /// The port is taken.
-    #[doc(hidden)]
-    pub async fn serve(port: u16, observer: Arc<dyn backend::Observer>, mode: Mode) -> io::Result<Self> {
+    pub async fn start(port: u16, observer: Arc<dyn backend::Observer>, mode: Mode) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let guard = server::Guard::new(listener.local_addr()?.port());
         let (url, mut tasks) = (guard.url(), JoinSet::new());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
+use agora_runtime::Role;
 use futures::future::join_all;
 
 use crate::backend::{Observer, Target};

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::{Alarm, follow_moves, list_members};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::{Alarm, follow_moves, list_members};
 use agora_proto::admin::Era;
 use agora_proto::alarm::Kind;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{BroadcastStatus, RaftMember, RaftStatus, StatusReply};
+use agora_runtime::{ClusterConfig, Role};
 use futures::FutureExt;
 use serde::Serialize;
 use tokio_util::task::AbortOnDropHandle;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
+use agora_runtime::Role;
 use agora_workload::shoppers::Profile;
 use agora_workload::timeline::Timeline;
 use anyhow::{Context, bail, ensure};

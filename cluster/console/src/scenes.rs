@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::trace::{Diagram, Routine, Step, Trace, Tracer, What};
 use agora_proto::database::status_reply::Group;
 use agora_proto::trace::lose_request::What as Loss;
-use agora_recorder::loss::LEASE;
-use agora_trace::{Diagram, Routine, Step, Trace, Tracer, What};
-use agora_workload::internal::{Canary, Checkout, connect};
+use agora_runtime::recorder::loss::LEASE;
+use agora_runtime::{ClusterConfig, Role};
 use agora_workload::shoppers::Shop;
+use agora_workload::{Canary, Checkout, connect};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 use tokio::sync::watch;

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use agora_admin::internal::Alarm;
-use agora_admin::{group_remarks, tier_name};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::{Alarm, group_remarks, tier_name};
+use agora_runtime::{ClusterConfig, Role};
 use serde::Serialize;
 
 use crate::backend::Life;
@@ -94,7 +92,7 @@ impl Topology {
     }
 
     /// Whether the two differ only in counters.
-    pub fn has_same_state(&self, other: &Topology) -> bool {
+    pub(crate) fn has_same_state(&self, other: &Topology) -> bool {
         let states =
             |of: &Topology| of.processes.iter().map(|it| (it.state, it.isolated)).collect::<Vec<_>>();
         let epoch = |of: &Topology| of.ring.as_ref().map(|ring| ring.epoch);

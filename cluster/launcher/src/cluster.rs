@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use agora_admin::internal::{listeners, reported};
-use agora_admin::{Alias, Checksums, ClusterError, Endpoints, Prober, addresses};
+use agora_admin::addresses::{self, listeners};
+use agora_admin::{Alias, Checksums, ClusterError, Endpoints, Prober};
 use agora_net::HostPort;
-use agora_process::FreePorts;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, FreePorts};
 use nix::sys::signal::Signal;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -72,7 +71,6 @@ pub(crate) struct Inner {
 
 impl Cluster {
     /// The configuration, as the processes read it.
-    #[doc(hidden)]
     pub fn config(&self) -> Arc<ClusterConfig> {
         Arc::clone(&self.inner.config.read())
     }
@@ -226,7 +224,7 @@ impl Cluster {
         };
         let until = Instant::now() + ALIAS_TIMEOUT;
         loop {
-            let status = self.probe(Checksums::Skip).await;
+            let status = self.status(Checksums::Skip).await;
             let resolved = status.resolve(alias);
             let is_over = Instant::now() >= until || self.inner.stop.is_cancelled();
             if resolved.is_ok() || is_over || !status.can_fill(alias) {
@@ -262,12 +260,12 @@ impl Cluster {
     }
 
     /// Whether a local process is stopped by a signal from any sender.
-    pub fn is_frozen(&self, name: &str) -> bool {
+    pub(crate) fn is_frozen(&self, name: &str) -> bool {
         self.named(name).is_ok_and(|process| process.is_frozen())
     }
 
     /// Whether another machine's launcher has taken this node over.
-    pub fn has_moved_away(&self, name: &str) -> bool {
+    pub(crate) fn has_moved_away(&self, name: &str) -> bool {
         self.moved_to(name).is_some()
     }
 
@@ -321,7 +319,7 @@ impl Cluster {
         if process.spec.place == Place::Here {
             return Ok(process);
         }
-        Err(ClusterError::Elsewhere { name: name.into(), address: reported(&process.spec.address) })
+        Err(ClusterError::Elsewhere { name: name.into(), address: process.spec.address.clone() })
     }
 
     pub(crate) async fn find(&self, name: &str) -> Result<Arc<Process>, ClusterError> {

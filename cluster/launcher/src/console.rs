@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agora_admin::ClusterError;
 use agora_console::{Finding, Launcher, Life, Signal};
-use agora_process::LIFELINE_VARIABLE;
+use agora_runtime::LIFELINE_VARIABLE;
 use anyhow::{Context, bail, ensure};
 use async_trait::async_trait;
 use serde::Deserialize;

@@ -10,14 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::internal::{
-    belongs_here, issue_all, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
-    with_recorded_changes, write_file,
+use agora_admin::addresses::{
+    self, belongs_here, listeners, set_ledger_members, standard, standard_on_free_ports, wait_for_names,
 };
-use agora_admin::{ClusterError, Ports, Prober, addresses};
+use agora_admin::certificates::issue_all;
+use agora_admin::{ClusterError, Ports, Prober, with_recorded_changes, write_file};
 use agora_net::HostPort;
-use agora_process::internal::ClusterConfig;
-use agora_process::{FreePorts, ORPHANS_END_WITHIN, Role, Shutdown};
+use agora_runtime::{ClusterConfig, FreePorts, ORPHANS_END_WITHIN, Role, Shutdown};
 use futures::future::{join_all, try_join_all};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -142,7 +141,7 @@ impl StartOptions {
         }
         let prober = Prober::for_cluster(&config)?;
         let data = config.data.clone();
-        agora_process::refuse_unfinished_restore(&data).map_err(ClusterError::io("use", &data))?;
+        agora_runtime::refuse_unfinished_restore(&data).map_err(ClusterError::io("use", &data))?;
         wait_for_names(&config).await;
         let mut here: Vec<_> = config.processes().collect();
         here.retain(|(_, name, address)| belongs_here(&config, name, address));

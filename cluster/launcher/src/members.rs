@@ -9,12 +9,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::internal::{Group, NewNode, find_member, new_node, reported, write_file};
-use agora_admin::membership::check_changeable;
-use agora_admin::{ClusterError, addresses, set_aside};
+use agora_admin::membership::{check_changeable, find_member};
+use agora_admin::{ClusterError, Group, NewNode, addresses, new_node, set_aside, write_file};
 use agora_net::HostPort;
-use agora_process::internal::{ClusterConfig, Endpoint};
-use agora_process::{DATABASE_NODES_MAX, Role};
+use agora_runtime::{ClusterConfig, DATABASE_NODES_MAX, Endpoint, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, GRACE};
@@ -93,7 +91,7 @@ impl Cluster {
         let NewNode { name, member_id, config: updated } = new_node(&config, role, &known, name, &address);
         updated.validate()?;
         addresses::check_free([(name.as_str(), address.clone())].into_iter()).await?;
-        agora_admin::internal::provide(&updated, &name, None)?;
+        agora_admin::certificates::provide(&updated, &name, None)?;
         let join_config = run_directory(&config.data).join(format!("{name}.joining.toml"));
         write_file(&updated, &join_config)?;
         // After an interrupted attempt, the group may need this data for a quorum.
@@ -245,7 +243,7 @@ fn next_address(config: &ClusterConfig, role: Role) -> Result<HostPort, ClusterE
     candidates
         .map(|port| last.with_port(port))
         .find(|address| !taken(address) && addresses::try_bind(address).is_ok())
-        .ok_or_else(|| ClusterError::NoPortAbove { address: reported(&last), tried: PORTS_TRIED })
+        .ok_or_else(|| ClusterError::NoPortAbove { address: last.clone(), tried: PORTS_TRIED })
 }
 
 #[cfg(test)]
@@ -255,7 +253,7 @@ mod tests {
     #[test]
     fn the_next_address_is_a_free_one_above_those_of_the_others() {
         // Claimed, so that no other test uses these ports.
-        let (config, _claim) = agora_admin::internal::standard_on_free_ports("data".into()).unwrap();
+        let (config, _claim) = agora_admin::addresses::standard_on_free_ports("data".into()).unwrap();
         let last = config.processes().map(|(_, _, address)| address.socket_addr().unwrap()).max().unwrap();
         let _held = std::net::TcpListener::bind((last.ip(), last.port() + 1));
         assert!(next_address(&config, Role::Product).unwrap().port() >= last.port() + 2);

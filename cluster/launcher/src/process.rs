@@ -3,18 +3,17 @@
 //! A single task both signals and reaps the child, so a signal never reaches a reused process id. The task
 //! kills the child when the [`Process`] is dropped.
 
-use std::fmt;
 use std::fs::{File, OpenOptions};
-use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
 
 use agora_admin::{Alias, ClusterError};
 use agora_net::HostPort;
-use agora_process::{LIFELINE_VARIABLE, Role, allocator_setting};
+use agora_runtime::{LIFELINE_VARIABLE, Role, allocator_setting};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
@@ -175,7 +174,7 @@ impl Process {
     }
 
     /// The tail of the latest run's log.
-    pub fn log_tail(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         logs::tail(&self.spec.log, self.log_start.load(Ordering::Relaxed))
     }
 
@@ -227,7 +226,7 @@ impl Process {
     }
 
     /// Whether it is stopped by a signal from any sender.
-    pub fn is_frozen(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         match self.life() {
             Life::Paused { .. } => true,
             Life::Up { pid } => raw(pid).is_ok_and(has_stopped),
@@ -242,14 +241,14 @@ impl Process {
     }
 
     /// Records that it was paused or killed under `name`, if that is an alias.
-    pub fn note_stopped_as(&self, name: &str) {
+    pub(crate) fn note_stopped_as(&self, name: &str) {
         if let Some(alias) = Alias::parse(name) {
             *self.stopped_as.lock() = Some((alias, Instant::now()));
         }
     }
 
     /// When it was paused or killed under `alias`, unless it has run since.
-    pub fn stopped_as(&self, alias: Alias) -> Option<Instant> {
+    pub(crate) fn stopped_as(&self, alias: Alias) -> Option<Instant> {
         self.stopped_as.lock().filter(|(recorded, _)| *recorded == alias).map(|(_, at)| at)
     }
 
@@ -406,7 +405,7 @@ fn record_signal(signal: Signal, pid: u32, life: &watch::Sender<Life>, wanted: &
 
 impl Exit {
     /// Whether it was terminated by SIGKILL.
-    pub fn is_kill(self) -> bool {
+    pub(crate) fn is_kill(self) -> bool {
         self == Exit::Signal(Signal::SIGKILL as i32)
     }
 

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use agora_admin::ClusterError;
-use agora_admin::internal::{Alarm, ClusterStatus};
-use agora_process::Role;
+use agora_admin::{Alarm, ClusterError, ClusterStatus};
+use agora_runtime::Role;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
@@ -66,7 +65,6 @@ impl Cluster {
     }
 
     /// The processes that missed the deadline of their latest wait.
-    #[doc(hidden)]
     pub fn late(&self) -> Vec<String> {
         let late = self.local().into_iter().filter(|process| process.is_late.load(Ordering::Relaxed));
         late.map(|process| process.spec.name.clone()).collect()
@@ -75,12 +73,11 @@ impl Cluster {
     /// Returns once there are lasting alarms, and they explain each running process that is not ready. Waiting any
     /// longer for the startup is then of no use. If they keep a store from serving, the other processes get only
     /// `others_within`. The result names the processes that have exited.
-    #[doc(hidden)]
     pub async fn wait_for_alarms(&self, others_within: Duration) -> Vec<ClusterError> {
         let (began, mut out_since) = (Instant::now(), None);
         loop {
             tokio::time::sleep(ALARM_INTERVAL).await;
-            let status = self.probe_groups().await;
+            let status = self.status_of_groups().await;
             let has_alarm = status.processes.iter().any(|node| node.lasting_alarm().is_some());
             let is_out = Role::GROUPS.into_iter().any(|role| status.awaits_operator(role));
             out_since = is_out.then(|| out_since.unwrap_or_else(Instant::now));

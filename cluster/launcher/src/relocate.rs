@@ -8,17 +8,15 @@
 //! A member of a Raft group is replaced by a new member, which joins before the old one is removed.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::internal::{reported, shown};
 use agora_admin::membership::VOTERS_MIN;
 use agora_admin::{ClusterError, addresses};
 use agora_net::HostPort;
-use agora_process::Role;
 use agora_proto::database::MovedMember;
+use agora_runtime::Role;
 
 use crate::cluster::Cluster;
 use crate::process::{Place, Process, Spec};
@@ -34,14 +32,14 @@ pub enum Moved {
         /// Its name.
         name: String,
         /// Its new address.
-        address: SocketAddr,
+        address: HostPort,
     },
     /// The node must be started on another machine.
     ToBeStarted {
         /// Its name.
         name: String,
         /// Its new address.
-        address: SocketAddr,
+        address: HostPort,
         /// The cluster file to start it with.
         file: PathBuf,
     },
@@ -52,7 +50,7 @@ pub enum Moved {
         /// The added node.
         new: String,
         /// The address of the added node.
-        address: SocketAddr,
+        address: HostPort,
         /// The remaining manual step for the removed node, if any.
         left_to_do: Option<String>,
     },
@@ -61,9 +59,9 @@ pub enum Moved {
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Moved::Here { name, address } => write!(f, "{name}: moved to {} and rejoined", shown(*address)),
+            Moved::Here { name, address } => write!(f, "{name}: moved to {address} and rejoined"),
             Moved::ToBeStarted { name, address, file } => {
-                let (address, file) = (shown(*address), file.display());
+                let file = file.display();
                 write!(
                     f,
                     "{name}: stopped here and assigned to {address} in {file}. Copy this file to that \
@@ -72,7 +70,6 @@ impl fmt::Display for Moved {
                 )
             }
             Moved::Anew { old, new, address, left_to_do } => {
-                let address = shown(*address);
                 write!(f, "{new}: added as a voter at {address}, replacing {old}, which was removed")?;
                 left_to_do.iter().try_for_each(|left| write!(f, "; {left}"))
             }
@@ -91,7 +88,6 @@ impl Cluster {
     /// - It is not a database node, the address is taken, it still runs elsewhere, or its group has no quorum
     ///   without it; it then keeps its data.
     /// - It can't be started, or does not rejoin in time.
-    #[doc(hidden)]
     pub async fn relocate(&self, name: &str, to: &HostPort, within: Duration) -> Result<Moved, ClusterError> {
         let name = self.known_name(name).await?;
         let config = self.config();
@@ -121,7 +117,7 @@ impl Cluster {
         let config = self.config();
         let reported_count = self.inner.reported_moves.lock().get(&name).map_or(0, |(moves, _)| *moves);
         let moves = reported_count.max(config.moves_of(&name)).saturating_add(1);
-        let address = reported(to);
+        let address = to.clone();
         let updated = config.with_moved_node(&name, to, moves);
         updated.validate()?;
         let Some(old) = self.process(&name) else { return Err(ClusterError::NotADatabase { name }) };
@@ -129,7 +125,7 @@ impl Cluster {
             self.check_gone(&old).await?;
         }
         if place == Place::Here {
-            agora_admin::internal::provide(&updated, &name, Some(&old.spec.address))?;
+            agora_admin::certificates::provide(&updated, &name, Some(&old.spec.address))?;
         }
         let start_guard = self.inner.setting_aside.lock().await;
         let why = if place == Place::Here { "replaced" } else { "moved" };
@@ -155,7 +151,7 @@ impl Cluster {
         to: &HostPort,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
-        let address = reported(to);
+        let address = to.clone();
         if !addresses::is_local(to) {
             return Err(ClusterError::NotOnThisMachine { address });
         }
@@ -182,7 +178,7 @@ impl Cluster {
         for _ in 0..PROBES_UNTIL_DOWN {
             match self.inner.prober.node_status(old.spec.role, &address).await {
                 Ok(status) if status.node == *name => {
-                    return Err(ClusterError::StillRuns { name: name.clone(), address: reported(&address) });
+                    return Err(ClusterError::StillRuns { name: name.clone(), address: address.clone() });
                 }
                 Ok(_) => return Ok(()),
                 Err(_) => {}

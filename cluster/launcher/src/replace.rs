@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use agora_admin::internal::reported;
 use agora_admin::{ClusterError, addresses, set_aside};
 use agora_net::HostPort;
-use agora_process::Role;
+use agora_runtime::Role;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, GRACE};
@@ -34,7 +33,7 @@ impl Cluster {
         }
         self.check_quorum_without(&name, role).await?;
         if let Some(address) = self.moved_to(&name) {
-            return Err(ClusterError::Elsewhere { name, address: reported(&address) });
+            return Err(ClusterError::Elsewhere { name, address: address.clone() });
         }
         let start_guard = self.inner.setting_aside.lock().await;
         let needed = self.config().bind_address(&name, &process.spec.address);
@@ -83,7 +82,7 @@ impl Cluster {
         loop {
             // Decided first, since one probe of a silent machine takes up the whole time.
             let is_last = Instant::now() >= until;
-            let status = self.probe_groups().await;
+            let status = self.status_of_groups().await;
             match self.group(role).check_quorum_without(name, &status).await {
                 Err(_) if !is_last => sleep(POLL_INTERVAL).await,
                 checked => return checked,

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use agora_admin::internal::{ClusterStatus, ProcessStatus};
-use agora_admin::{Checksums, Condition};
+use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
@@ -11,8 +10,7 @@ use crate::process::{Life, Place, Process, Spec, Wanted};
 
 impl Cluster {
     /// Probes all processes.
-    #[doc(hidden)]
-    pub async fn probe(&self, checksums: Checksums) -> ClusterStatus {
+    pub async fn status(&self, checksums: Checksums) -> ClusterStatus {
         let (processes, reported_moves) = (self.processes(), self.inner.reported_moves.lock().clone());
         let status = self.probe_only(&processes, checksums).await;
         let found_new_addresses = *self.inner.reported_moves.lock() != reported_moves;
@@ -20,8 +18,7 @@ impl Cluster {
     }
 
     /// Probes only the groups' members, which causes no quorum reads.
-    #[doc(hidden)]
-    pub async fn probe_groups(&self) -> ClusterStatus {
+    pub async fn status_of_groups(&self) -> ClusterStatus {
         let mut nodes = self.processes();
         nodes.retain(|process| process.spec.role.is_group());
         self.probe_only(&nodes, Checksums::Skip).await

@@ -4,17 +4,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::out;
-use agora_db_client::internal::{
-    Customer, Product, reset_password, rotate_signing_key, set_disabled, signing_keys,
-};
-use agora_process::Role;
+use agora_db_client::{Customer, Product, reset_password, rotate_signing_key, set_disabled, signing_keys};
 use agora_proto::credential::prepare_password;
-use agora_proto::internal::parse_time;
 use agora_proto::limits::PASSWORD_CHARS;
 use agora_proto::v1::customer::{self, ResetPassword, SetDisabled, SigningKey};
 use agora_proto::v1::product::response::Body;
 use agora_proto::v1::product::{self, WithdrawItems};
-use agora_proto::{common, message};
+use agora_proto::{common, parse_time};
+use agora_runtime::Role;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use ring::rand::SystemRandom;
@@ -71,8 +68,8 @@ pub async fn reset(account: AccountArgs) -> anyhow::Result<ExitCode> {
     let file = account.source.cluster_file().await?;
     let password = tokio::task::spawn_blocking(agora_clients::cli::new_password).await??;
     check_password(&password, file.accounts.min_password_length)?;
-    let password_hash = agora_frontends::internal::hash_password(&password)?;
-    let reset = message!(ResetPassword { role: account.role(), username: account.username, password_hash });
+    let password_hash = agora_frontends::hash_password(&password)?;
+    let reset = ResetPassword { role: account.role(), username: account.username, password_hash };
     let (key, deadline) = (rand::random::<[u8; 16]>(), Instant::now() + account.source.timeout);
     let found = reset_password(&connect::<Customer>(&file, Role::Customer)?, reset, &key, deadline).await?;
     let customer::Account { username, user_id, .. } = found.map_err(|refusal| anyhow!(refusal.detail))?;

@@ -8,10 +8,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{INTERRUPTED, listen, out};
-use agora_backup::internal::{backup as backup_to_file, backup_to_stream};
-use agora_db_client::internal::record_backup;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_backup::{backup as backup_to_file, backup_to_stream};
+use agora_db_client::record_backup;
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::ensure;
 use clap::Args;
 use indicatif::ProgressBar;

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use agora_admin::certificates::{self, Authority, CA_DAYS, DEFAULT_DAYS};
 use agora_admin::out;
 use agora_net::{AddressError, CertRole, HostPort};
-use agora_process::Tls;
-use agora_proto::internal::TimeUnit::Days;
+use agora_proto::TimeUnit::Days;
+use agora_runtime::Tls;
 use anyhow::{Context, ensure};
 use clap::Args;
 

@@ -5,10 +5,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use agora_admin::{Prober, listen, out};
-use agora_console::internal::Probing;
-use agora_console::{Console, Mode};
+use agora_console::{Console, Mode, Probing};
 use agora_launcher::Cluster;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use anyhow::Context;
 use clap::Args;
 
@@ -42,7 +41,7 @@ pub async fn serve_console(cluster: Cluster, port: Option<u16>, mode: Mode) -> a
 
 async fn serve(probing: Probing, port: Option<u16>, mode: Mode) -> anyhow::Result<Console> {
     let port = port.unwrap_or(0);
-    Console::serve(port, Arc::new(probing), mode).await.with_context(|| cannot_listen(port))
+    Console::start(port, Arc::new(probing), mode).await.with_context(|| cannot_listen(port))
 }
 
 /// Detects a taken port before the cluster is started.

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::{ClusterError, Ports, interrupted, listen, out};
-use agora_launcher::internal::StartOptions;
-use agora_proto::internal::parse_time;
+use agora_launcher::StartOptions;
+use agora_proto::parse_time;
 use anyhow::{Context, ensure};
 use clap::Args;
 use tempfile::TempDir;

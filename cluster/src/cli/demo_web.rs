@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use agora_admin::{Endpoints, out};
 use agora_console::{CUSTOMERS_MAX, Mode};
-use agora_launcher::internal::StartOptions;
-use agora_launcher::{Cluster, serve_control};
-use agora_workload::internal::{Callers, Proxies};
+use agora_launcher::{Cluster, StartOptions, serve_control};
 use agora_workload::network::Network;
 use agora_workload::shoppers::{Profile, Shop};
+use agora_workload::{Callers, Proxies};
 use anyhow::Context;
 use clap::Args;
 use tokio_util::sync::CancellationToken;

@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE};
-use agora_admin::internal::{issue_all, set_ledger_members, standard, wildcard};
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, set_ledger_members, standard, wildcard};
+use agora_admin::certificates::issue_all;
 use agora_admin::out;
 use agora_net::{AddressError, HostPort};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, Role};
 use clap::Args;
 
 /// With TLS, plain HTTP ports for metrics start this far above the base.
@@ -108,7 +107,7 @@ mod tests {
         assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]);
         assign_metrics(&mut file, 7301);
         let added: HostPort = "192.0.2.2:7206".parse().unwrap();
-        let file = agora_admin::internal::new_node(&file, Role::Product, &[], None, &added).config;
+        let file = agora_admin::new_node(&file, Role::Product, &[], None, &added).config;
         let file = file.with_moved_node("customer-1", &([192, 0, 2, 3], 7101).into(), 1);
         let bound = ["product-6", "customer-1"].map(|name| file.metrics[name].to_string());
         assert_eq!(bound, ["192.0.2.2:7320", "192.0.2.3:7301"]);

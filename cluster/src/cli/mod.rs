@@ -26,12 +26,10 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use agora_admin::internal::divert_notes;
-use agora_admin::{INTERRUPTED, out};
+use agora_admin::{INTERRUPTED, divert_notes, out};
 use agora_launcher::Request;
 use agora_net::HostPort;
-use agora_process::Role;
-use agora_process::internal::{flush_log, queued_stderr};
+use agora_runtime::{Role, flush_log, queued_stderr};
 use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tokio::runtime::Runtime;
@@ -258,10 +256,10 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
         init_logging(BoxMakeWriter::new(std::io::stderr));
     }
     // Each benchmark client opens its own connections.
-    agora_process::raise_open_files();
+    agora_runtime::raise_open_files();
     let runtime = match cli.command {
         // More workers would take CPU from the cluster without generating more load.
-        Command::Bench(ref bench) if bench.is_colocated_load() => agora_process::colocated_runtime(),
+        Command::Bench(ref bench) if bench.is_colocated_load() => agora_runtime::colocated_runtime(),
         _ => Runtime::new(),
     };
     let code = run_on(runtime, execute(cli.command));
@@ -278,7 +276,7 @@ pub(crate) fn audit_main(args: Vec<OsString>) -> ExitCode {
     }
     let Only::Audit(args) = Only::parse_from(args);
     let orphaned = CancellationToken::new();
-    agora_process::watch_lifeline(orphaned.clone());
+    agora_runtime::watch_lifeline(orphaned.clone());
     let audit = orphaned.run_until_cancelled(books::audit(args));
     run_on(Runtime::new(), async { audit.await.unwrap_or(Ok(ExitCode::from(INTERRUPTED))) })
 }

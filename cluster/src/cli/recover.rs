@@ -3,10 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agora_admin::internal::with_recorded_changes;
-use agora_admin::out;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::{out, with_recorded_changes};
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::Context;
 use clap::Args;
 use clap::error::ErrorKind;
@@ -46,7 +44,7 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let (file, home) = cluster_file(&args)?;
     // The printed commands may be run from another directory.
     let into = std::path::absolute(into)?;
-    let recovering = agora_db_node::internal::recover(&file, &args.name, &into);
+    let recovering = agora_db_node::recover(&file, &args.name, &into);
     let message = || format!("recovering: {}", progress::written(&into.join(".unfinished")));
     let recovered = progress::show(message, recovering).await?;
     let names: Vec<&str> = recovered.directories.iter().map(|(name, _)| name.as_str()).collect();
@@ -104,10 +102,10 @@ pub(super) fn quoted(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::internal::Endpoint;
+    use agora_runtime::Endpoint;
 
     use super::*;
-    use agora_admin::internal::standard;
+    use agora_admin::addresses::standard;
 
     #[test]
     fn config_locates_the_data_and_recorded_members_are_merged() {

@@ -3,13 +3,11 @@
 
 use std::process::ExitCode;
 
-use agora_admin::internal::Takeover;
-use agora_admin::{Access, out, tier_name};
-use agora_backup::internal::snapshot_with_ledger;
-use agora_backup::{Books, Rebuilt};
+use agora_admin::{Access, Takeover, out, tier_name};
+use agora_backup::{Books, Rebuilt, snapshot_with_ledger};
 use agora_db_client::{Database, Options};
-use agora_process::Role;
 use agora_proto::shop::Wanted;
+use agora_runtime::Role;
 use anyhow::Context;
 use tokio::runtime::Handle;
 
@@ -45,7 +43,7 @@ pub async fn rebuild_ledger(source: &SourceArgs) -> anyhow::Result<ExitCode> {
         let snapshot = snapshot_with_ledger(&file, Some(takeover.group), source.timeout);
         let archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
         let rebuilt = with_archive(archive, Some("rebuilding the ledger"), move |archive| {
-            Books::read(archive)?.rebuild(&ledger, None, &runtime)
+            Books::read(archive)?.rebuild(&ledger, &runtime)
         });
         let rebuilt = rebuilt.await?;
         // This comes last, so that the ledger keeps refusing payments if the command is interrupted.

@@ -6,10 +6,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_admin::internal::ProcessStatus;
-use agora_admin::{Checksums, INTERRUPTED, out};
-use agora_launcher::Request;
-use agora_launcher::internal::{Response, call, fetch_status};
+use agora_admin::{Checksums, INTERRUPTED, ProcessStatus, out};
+use agora_launcher::{Request, Response, call, fetch_status};
 
 use crate::cli::target::DataArgs;
 
@@ -74,7 +72,7 @@ fn progress(processes: &[ProcessStatus]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::Role;
+    use agora_runtime::Role;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use agora_admin::addresses::is_local;
 use agora_admin::{INTERRUPTED, listen, out};
 use agora_backup::{Archive, Books};
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use anyhow::{Context, ensure};
 use clap::Args;
 use indicatif::ProgressBar;
@@ -38,12 +38,11 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
     // The system's temporary directory may be in RAM.
     let spool = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     let mut archive = open(&args.file, spool).await?;
-    let target = ClusterConfig { data, ..config.map_or_else(|| archive.cluster_config(), Ok)? };
+    let target = ClusterConfig { data, ..config.map_or_else(|| archive.config(), Ok)? };
     let shutdown = listen()?;
     let loaded = progress::of_archive("restoring", &archive);
     let message = || format!("{}, {}", loaded(), progress::written(&target.data));
-    let restored =
-        progress::show(message, agora_backup::internal::restore(archive, &target, &shutdown.stop)).await;
+    let restored = progress::show(message, agora_backup::restore(archive, &target, &shutdown.stop)).await;
     if restored.is_err() && shutdown.stop.is_cancelled() {
         out::note("interrupted; nothing was restored");
         return Ok(ExitCode::from(INTERRUPTED));
@@ -68,7 +67,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
 
 async fn check(file: &Path) -> anyhow::Result<ExitCode> {
     let mut archive = open(file, &std::env::temp_dir()).await?;
-    let cluster = archive.cluster_config()?.cluster;
+    let cluster = archive.config()?.cluster;
     let audit = with_archive(archive, Some("checking"), |archive| Ok(Books::read(archive)?.audit())).await?;
     out::line(&format!("The backup of cluster {cluster:?} is intact."));
     books::print(&audit);

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use agora_launcher::program_of;
-use agora_process::allocator_setting;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, allocator_setting};
 use anyhow::{Context, bail};
 use clap::Args;
 

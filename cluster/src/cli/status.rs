@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_admin::internal::{ClusterStatus, ProcessStatus, compare, discover, is_unsettled};
-use agora_admin::{Checksums, Checkup, Health, Level, Prober, Verdict, out};
-use agora_launcher::internal::fetch_status;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::{
+    Checksums, Checkup, ClusterStatus, Health, Level, Prober, ProcessStatus, Verdict, compare, discover,
+    is_unsettled, out,
+};
+use agora_launcher::fetch_status;
+use agora_runtime::{ClusterConfig, Role};
 use clap::Args;
 use futures::future::join_all;
 use serde::Serialize;

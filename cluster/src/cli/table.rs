@@ -1,7 +1,6 @@
 //! The processes of a status as a table of 80 columns, with remarks below it.
 
-use agora_admin::internal::{ClusterStatus, ProcessStatus, waits_for_database};
-use agora_admin::{Checkup, Condition, group_remarks, out};
+use agora_admin::{Checkup, ClusterStatus, Condition, ProcessStatus, group_remarks, out, waits_for_database};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 
 /// The customer group counts epochs, and the Raft groups count terms.

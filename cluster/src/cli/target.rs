@@ -5,14 +5,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_admin::internal::with_recorded_changes;
-use agora_admin::{Access, Checksums, INTERRUPTED, Members, listen};
+use agora_admin::{Access, Checksums, INTERRUPTED, Members, listen, with_recorded_changes};
 use agora_backup::Archive;
 use agora_db_client::{Database, Schema};
-use agora_launcher::internal::fetch_status;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
-use agora_proto::internal::parse_time;
+use agora_launcher::fetch_status;
+use agora_proto::parse_time;
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::Context;
 use clap::Args;
 
@@ -37,7 +35,7 @@ impl DataArgs {
     }
 
     /// The cluster of `--config`, unless a launcher runs it.
-    pub async fn without_launcher(&self) -> anyhow::Result<Option<Members<'_>>> {
+    pub(crate) async fn without_launcher(&self) -> anyhow::Result<Option<Members<'_>>> {
         let Some(config) = &self.config else { return Ok(None) };
         match launcher_of(&ClusterConfig::read(config)?).await {
             Some(_) => Ok(None),
@@ -96,13 +94,13 @@ impl SourceArgs {
     }
 
     /// Takes a snapshot and runs `work` on it.
-    pub async fn with_snapshot<T: Send + 'static>(
+    pub(crate) async fn with_snapshot<T: Send + 'static>(
         &self,
         doing: Option<&'static str>,
         work: impl FnOnce(&mut Archive) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
         let cluster = self.cluster_file().await?;
-        let snapshot = agora_backup::internal::snapshot(&cluster, self.timeout);
+        let snapshot = agora_backup::snapshot(&cluster, self.timeout);
         let archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
         with_archive(archive, doing, work).await
     }

@@ -4,9 +4,9 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agora_admin::trace::{Routine, STEPS_MAX, Styling, Tracer};
 use agora_admin::{listen, out};
-use agora_proto::internal::TimeUnit::Seconds;
-use agora_trace::{Routine, STEPS_MAX, Styling, Tracer};
+use agora_proto::TimeUnit::Seconds;
 use anyhow::Context;
 use clap::{Args, ValueEnum};
 

@@ -8,17 +8,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE};
-use agora_admin::internal::{ProcessStatus, belongs_here, on_disk, standard};
+use agora_admin::addresses::{HIGHEST_BASE, STANDARD_BASE, belongs_here, standard};
+use agora_admin::certificates::on_disk;
 use agora_admin::{
-    Checksums, ClusterError, Condition, Endpoints, INTERRUPTED, interrupted, listen, out, tier_name, time,
+    Checksums, ClusterError, Condition, Endpoints, INTERRUPTED, ProcessStatus, interrupted, listen, out,
+    tier_name, time,
 };
 use agora_console::Mode;
-use agora_launcher::internal::StartOptions;
-use agora_launcher::{Cluster, READY_WITHIN, check_socket_path, serve_control, supervise};
+use agora_launcher::{Cluster, READY_WITHIN, StartOptions, check_socket_path, serve_control, supervise};
 use agora_net::{HostPort, Validity};
-use agora_process::internal::ClusterConfig;
-use agora_process::{Role, Tls};
+use agora_runtime::{ClusterConfig, Role, Tls};
 use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
@@ -93,7 +92,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
         let console = serve_console(cluster.clone(), args.console_port, mode).await?;
         was_ready = true;
         supervise(&cluster, print_event);
-        let databases = cluster.probe_groups().await;
+        let databases = cluster.status_of_groups().await;
         print(
             announcement(&cluster, console.url().to_owned(), &missing, started.elapsed(), args.json).await?,
         )
@@ -131,7 +130,8 @@ async fn wait_for_startup(
         },
         exits = cluster.wait_for_alarms(all_within) => return Ok(exits),
     };
-    let has_alarm = cluster.probe_groups().await.processes.iter().any(|node| node.lasting_alarm().is_some());
+    let has_alarm =
+        cluster.status_of_groups().await.processes.iter().any(|node| node.lasting_alarm().is_some());
     if has_alarm { Ok(vec![failure]) } else { Err(failure) }
 }
 
@@ -223,7 +223,7 @@ async fn announcement(
     took: Duration,
     json: bool,
 ) -> anyhow::Result<String> {
-    let status = cluster.probe(Checksums::Skip).await;
+    let status = cluster.status(Checksums::Skip).await;
     let Endpoints { buyer, seller, customer_db, product_db, financial } = cluster.endpoints();
     // A group that has passed the wait may be in an election just now.
     let has_timed_out = missing.iter().any(|failure| matches!(failure, ClusterError::NotReady { .. }));
@@ -364,7 +364,7 @@ mod tests {
     fn a_node_that_passed_the_startup_wait_counts_as_ready_while_it_runs() {
         let mut nodes = [("customer-1", true), ("customer-2", false)].map(|(name, ready)| {
             let mut node =
-                ProcessStatus::new(name, agora_process::Role::Customer, ([127, 0, 0, 1], 7101).into());
+                ProcessStatus::new(name, agora_runtime::Role::Customer, ([127, 0, 0, 1], 7101).into());
             node.set_condition(Condition::Up);
             node.ready = ready;
             node

@@ -3,16 +3,13 @@
 use std::time::{Duration, Instant};
 
 use agora_admin::Access;
-use agora_db_client::internal::Product;
-use agora_db_client::{Database, Schema};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_db_client::{Database, Product, Schema};
 use agora_proto::common::{Code, Idempotency};
-use agora_proto::message;
 use agora_proto::v1::product::{
     self, Command, Condition, Details, EditDescribedItem, Query, RegisterDescribedItem, command, query,
     response,
 };
+use agora_runtime::{ClusterConfig, Role};
 use agora_workload::shoppers::{Catalog, Shop};
 use anyhow::{Context, bail};
 use rand::SeedableRng;
@@ -70,7 +67,7 @@ async fn execute(database: &Database<Product>, body: command::Body, deadline: In
     loop {
         let [key, fingerprint] = rand::random::<[[u8; 32]; 2]>().map(|hash| hash.to_vec().into());
         let idempotency = Some(Idempotency { key, fingerprint });
-        let command = message!(Command { idempotency, body: Some(body.clone()) });
+        let command = Command { idempotency, body: Some(body.clone()) };
         match Product::refusal(&database.execute(&command, deadline).await?) {
             None => return Ok(()),
             // A new cluster raises its version only once every node has reported.
@@ -89,13 +86,14 @@ fn picture(name: &str) -> String {
 
 fn describe(item: &product::Item) -> Option<command::Body> {
     let (word, feature, description) = RANGES.iter().find(|(word, ..)| item.name.ends_with(word))?;
-    Some(command::Body::EditDescribedItem(message!(EditDescribedItem {
+    Some(command::Body::EditDescribedItem(EditDescribedItem {
         item: Some(product::EditItem { seller_id: item.seller_id, item: item.id, ..Default::default() }),
         title: Some(format!("{} {feature}", item.name)),
         description: Some((*description).to_owned()),
         image_url: Some(picture(word)),
         category_name: Some(HOME.to_owned()),
-    })))
+        ..Default::default()
+    }))
 }
 
 fn new_goods(seller_id: u64) -> [command::Body; GOODS.len()] {
@@ -108,16 +106,17 @@ fn new_goods(seller_id: u64) -> [command::Body; GOODS.len()] {
             quantity: UNITS,
             ..Default::default()
         };
-        let details = message!(Details {
+        let details = Details {
             title: title.into(),
             description: description.into(),
-            image_url: picture(name)
-        });
-        command::Body::RegisterDescribedItem(message!(RegisterDescribedItem {
+            image_url: picture(name),
+            ..Default::default()
+        };
+        command::Body::RegisterDescribedItem(RegisterDescribedItem {
             item: Some(item),
             details: Some(details),
             category_name: category.into(),
             category_by_name: true,
-        }))
+        })
     })
 }

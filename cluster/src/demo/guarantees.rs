@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use agora_admin::internal::compare;
-use agora_admin::{Access, Checksums, Verdict};
+use agora_admin::{Access, Checksums, Verdict, compare};
 use agora_clients::model::Page;
-use agora_db_client::internal::Product;
+use agora_db_client::Product;
 use agora_launcher::Cluster;
-use agora_process::Role;
 use agora_proto::v1::product::{GetTotals, Query, Totals, query, response};
+use agora_runtime::Role;
 use anyhow::{Context, bail, ensure};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -154,7 +153,7 @@ async fn replicas(cluster: &Cluster, role: Role) -> anyhow::Result<String> {
     let members = cluster.config().endpoints(role).len();
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
-        let verdict = compare(&cluster.probe(Checksums::Compute).await, role);
+        let verdict = compare(&cluster.status(Checksums::Compute).await, role);
         match verdict {
             Verdict::Agree { nodes, checksum, .. } if nodes == members => return Ok(checksum),
             Verdict::Differ { detail } => bail!("they differ: {detail}"),

@@ -14,7 +14,7 @@ pub(crate) struct Narrator {
 }
 
 impl Narrator {
-    pub fn chapter(&mut self, title: &str) {
+    pub(crate) fn chapter(&mut self, title: &str) {
         out::line(&format!("\n{title}"));
     }
 

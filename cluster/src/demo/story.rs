@@ -56,7 +56,7 @@ impl<'a> Story<'a> {
         (self.books, self.cast)
     }
 
-    pub async fn open_the_market(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn open_the_market(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("Two sellers open their shops");
         let Cast { mina, noah, .. } = &mut self.cast;
         self.narrator.step("Mina creates an account and logs in", mina.join()).await?;
@@ -126,7 +126,7 @@ impl<'a> Story<'a> {
         self.narrator.step("Noah can't change the price of Mina's lamp", not_his).await
     }
 
-    pub async fn go_shopping(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn go_shopping(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("Three buyers come to the market");
         let Cast { ada, bob, cleo, .. } = &mut self.cast;
         self.narrator.step("Ada creates an account and logs in", ada.join()).await?;
@@ -178,7 +178,7 @@ impl<'a> Story<'a> {
             .await
     }
 
-    pub async fn lose_frontends(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn lose_frontends(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("A frontend of each kind is killed (kill -9), the ones that Ada and Mina use");
         let (ada, mina) = (self.cast.ada.clone(), self.cast.mina.clone());
         self.kill(&self.frontend_at(ada.client.server())?).await?;
@@ -236,7 +236,7 @@ impl<'a> Story<'a> {
         Ok(bought)
     }
 
-    pub async fn lose_the_product_leader(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn lose_the_product_leader(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("The leader of the product database is killed while Bob shops");
         let bob = self.cast.bob.clone();
         self.fill(&bob, self.items.tea, 5).await?;
@@ -246,7 +246,7 @@ impl<'a> Story<'a> {
         Ok(())
     }
 
-    pub async fn lose_the_customer_sequencer(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn lose_the_customer_sequencer(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("The sequencer of the customer database is killed while Cleo shops");
         let cleo = self.cast.cleo.clone();
         self.fill(&cleo, self.items.tea, 2).await?;
@@ -256,7 +256,7 @@ impl<'a> Story<'a> {
         Ok(())
     }
 
-    pub async fn race_for_the_last_one(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn race_for_the_last_one(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("Bob and Cleo both want the last reading lamp");
         let (bob, cleo) = (self.cast.bob.clone(), self.cast.cleo.clone());
         self.fill(&bob, self.items.reading_lamp, 1).await?;
@@ -304,7 +304,7 @@ impl<'a> Story<'a> {
         Ok(())
     }
 
-    pub async fn bring_everyone_back(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn bring_everyone_back(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("The killed processes restart and recover from disk");
         for name in std::mem::take(&mut self.killed) {
             let back = async {
@@ -317,7 +317,7 @@ impl<'a> Story<'a> {
         Ok(())
     }
 
-    pub async fn lose_all_databases(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn lose_all_databases(&mut self) -> anyhow::Result<()> {
         self.narrator.chapter("The power fails: all nodes of both databases die at the same moment");
         let file = self.cluster.config();
         let nodes: Vec<String> =

@@ -1,22 +1,19 @@
-//! Order events and the details of lines, across an upgrade, a restore and an export.
+//! Order events and the details of lines, across a restore and an export.
 
 use std::time::Duration;
 
 use agora_clients::model::{EventKind, EventStart, ItemDetails, Page};
 use agora_clients::{BuyerClient, SellerClient};
-use agora_machine::CLUSTER_VERSION;
 
 use super::*;
-use crate::common::{refused, restart, status_of, until};
-use crate::market::{card, lamp, log_in, sign_up, until_version};
+use crate::common::refused;
+use crate::market::{card, lamp, log_in, sign_up};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cursor_outlives_a_restore_unless_it_is_from_after_the_backup() {
     let root = tempfile::tempdir().unwrap();
-    let mut file = shop(1, 1, &root.path().join("data"));
-    file.log.max_cluster_version = Some(9);
+    let file = shop(1, 1, &root.path().join("data"));
     let mut launcher = Launcher::up(&write(&file, root.path()));
-    until_version(&file, 9);
     let (seller, buyer): (SellerClient, BuyerClient) =
         (sign_up(&file.seller, "sam").await, sign_up(&file.buyer, "ada").await);
     let mut details = ItemDetails::default();
@@ -27,18 +24,7 @@ async fn a_cursor_outlives_a_restore_unless_it_is_from_after_the_backup() {
         buyer.purchase(&card()).await.unwrap().purchase_id
     };
 
-    // Between the two upgrades, the product database has details that the customer database can't take yet.
-    file.log.max_cluster_version = None;
-    fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
-    restart("product-1", &file.data);
-    until("the product database is upgraded", || {
-        status_of("product-1", &file.data)["cluster_version"] == CLUSTER_VERSION
-    });
-    buy(&buyer).await;
     assert!(done(&["export", "purchases"], &file.data).contains(",amount\n"));
-    restart("customer-1", &file.data);
-    until_version(&file, CLUSTER_VERSION);
-
     let kept = buy(&buyer).await;
     let read = async |seller: &SellerClient, cursor: &str| {
         seller.events(&EventStart::After(cursor.into()), None, Duration::ZERO).await
@@ -66,18 +52,17 @@ async fn a_cursor_outlives_a_restore_unless_it_is_from_after_the_backup() {
     let events = read(&seller, &before.next_cursor).await.unwrap().events;
     assert_eq!(Vec::from_iter(events.iter().map(|it| &it.purchase_id)), [&new]);
 
-    // The older sale has no details on record, and shows its item's for as long as there is one.
     let skus = async || {
         let sales = seller.detailed_sales(None, &Page::default()).await.unwrap().sales;
         sales.iter().filter(|sale| sale.details.sku == "C-44").count()
     };
-    assert_eq!(skus().await, 3);
+    assert_eq!(skus().await, 2);
     seller.remove_item(item).await.unwrap();
     assert_eq!(skus().await, 2);
     let csv = done(&["export", "purchases", "--escape-ids"], data);
     assert!(csv.contains(",restocked,sku,title,image_url\n"), "{csv}");
     let count = |text: &str| csv.matches(text).count();
-    assert_eq!([count(&format!(",\"'{item}\",")), count(",\"C-44\",\"Coat, 44\",\"\"\n")], [3, 2], "{csv}");
+    assert_eq!([count(&format!(",\"'{item}\",")), count(",\"C-44\",\"Coat, 44\",\"\"\n")], [2, 2], "{csv}");
     assert!(done(&["export", "purchases"], data).contains(&format!(",\"{item}\",")));
     assert!(
         refused(&["export", "items", "--escape-ids", "--format", "jsonl"], data).contains("--format csv")

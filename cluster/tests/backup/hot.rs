@@ -5,9 +5,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use agora_backup::{Archive, Books, Section};
 use agora_clients::{BuyerClient, ItemId, SellerClient};
-use agora_cluster::backup::{Archive, Section};
-use agora_cluster::books::Books;
 use agora_proto::admin::HoldRequest;
 use agora_proto::admin::admin_client::AdminClient;
 use nix::sys::signal::Signal;
@@ -39,12 +38,12 @@ async fn keep_buying(
 }
 
 /// Audits with only one product node in reach, so that the hold misses the others.
-fn validation_rejects_cuts_that_the_hold_does_not_protect(file: &ClusterFile, root: &Path) {
+fn validation_rejects_cuts_that_the_hold_does_not_protect(file: &ClusterConfig, root: &Path) {
     let unused = shop(1, file.product.len(), root).product;
     let mut in_reach = (0..unused.len()).cycle();
     until("a cut is rejected", || {
         let (node, mut view) =
-            (in_reach.next().unwrap(), ClusterFile { product: unused.clone(), ..file.clone() });
+            (in_reach.next().unwrap(), ClusterConfig { product: unused.clone(), ..file.clone() });
         view.product[node] = file.product[node].clone();
         let audit = cluster(&["audit", "--timeout", "0s", "--config", arg(&write(&view, root))], root);
         assert!(!text(&audit.stdout).contains("do not balance"), "{audit:?}");
@@ -124,7 +123,7 @@ async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no
     done(&["restore", arg(&good)], &restored);
     assert!(refused(&["audit"], &restored).contains("no cluster runs"));
 
-    let foreign = write(&ClusterFile { cluster: "other".into(), ..file.clone() }, root.path());
+    let foreign = write(&ClusterConfig { cluster: "other".into(), ..file.clone() }, root.path());
     let backup = ["backup", arg(&other), "--timeout", "0s", "--config", arg(&foreign)];
     until_refused(&backup, &nowhere, "served by customer-1 of cluster \"agora\"");
     for (name, store) in [("financial", "financial service"), ("product-1", "product database")] {
@@ -144,8 +143,8 @@ async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no
     fs::create_dir_all(data.join("lost+found")).unwrap();
     done(&["restore", arg(&good)], &data);
     assert_eq!(
-        ClusterFile::read(&data.join("cluster.toml")).unwrap(),
-        ClusterFile { data: data.clone(), ..file }
+        ClusterConfig::read(&data.join("cluster.toml")).unwrap(),
+        ClusterConfig { data: data.clone(), ..file }
     );
     let _launcher = Launcher::start(&["--data", arg(&data)]);
     assert_eq!(rows("accounts", &data)[0]["username"], "sam");
@@ -195,7 +194,7 @@ async fn a_backup_starts_over_when_its_source_dies_during_the_transfer() {
             restart("product-1", &file.data);
         }
     };
-    let size = agora_cluster::backup::backup(&file, &path, TIMEOUT, &progress).await.unwrap();
+    let size = agora_backup::backup(&file, &path, TIMEOUT, &progress).await.unwrap();
     assert_eq!((transfers.into_inner(), size), (2, path.metadata().unwrap().len()));
     assert_eq!(Books::read(&mut Archive::open(&path).unwrap()).unwrap().audit().items, 1);
 }

@@ -13,13 +13,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use agora_process::ClusterFile;
+use agora_runtime::ClusterConfig;
 use serde_json::Value;
 
 use crate::common::{Launcher, done, small_cluster_of, write};
 
 /// A cluster on free ports that approves every payment.
-fn shop(customer_nodes: usize, product_nodes: usize, data: &Path) -> ClusterFile {
+fn shop(customer_nodes: usize, product_nodes: usize, data: &Path) -> ClusterConfig {
     let mut file = small_cluster_of(customer_nodes, product_nodes, data);
     file.financial.approval_rate = 1.0;
     file
@@ -29,7 +29,7 @@ fn arg(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-fn restore_and_start(backup: &Path, target: &ClusterFile) -> Launcher {
+fn restore_and_start(backup: &Path, target: &ClusterConfig) -> Launcher {
     let config = write(target, target.data.parent().unwrap());
     done(&["restore", arg(backup), "--config", arg(&config)], &target.data);
     Launcher::start(&["--data", arg(&target.data)])

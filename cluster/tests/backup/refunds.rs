@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agora_admin::internal::Takeover;
-use agora_backup::internal::snapshot_with_ledger;
+use agora_admin::Takeover;
+use agora_backup::{Archive, Books, snapshot_with_ledger};
 use agora_clients::model::{Address, Page, Restock};
 use agora_clients::{BuyerClient, ItemId, SellerClient};
-use agora_cluster::backup::Archive;
-use agora_cluster::books::Books;
 use agora_machine::CLUSTER_VERSION;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -95,8 +93,8 @@ async fn every_cut_balances_while_lines_are_refunded_and_a_lost_ledger_gets_its_
     fs::remove_dir_all(target.data_of("financial")).unwrap();
     restart_unready("financial", data);
     until_refused(&["audit"], data, "recover financial");
-    let config = (&target).into();
-    let emptied = Takeover::find(&config, agora_process::Role::Financial, TIMEOUT).await.unwrap().group;
+    let config = target.clone();
+    let emptied = Takeover::find(&config, agora_runtime::Role::Financial, TIMEOUT).await.unwrap().group;
     let mut cut = snapshot_with_ledger(&config, Some(emptied), TIMEOUT).await.unwrap();
     let mismatches = Books::read(&mut cut).unwrap().audit().mismatches;
     assert!(mismatches.iter().any(|it| it.to_string().contains("of 49.80 was not paid back")));

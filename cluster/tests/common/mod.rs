@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use agora_cluster::{Ports, StartOptions};
-use agora_process::ClusterFile;
+use agora_admin::Ports;
+use agora_launcher::StartOptions;
+use agora_runtime::ClusterConfig;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -20,19 +21,19 @@ const READY_WITHIN: [&str; 2] = ["--ready-within", "2m"];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One process of each role, on free ports.
-pub fn small_cluster(data: &Path) -> ClusterFile {
+pub fn small_cluster(data: &Path) -> ClusterConfig {
     small_cluster_with(1, data)
 }
 
 /// Like `small_cluster`, with several customer nodes.
-pub fn small_cluster_with(customer_nodes: usize, data: &Path) -> ClusterFile {
+pub fn small_cluster_with(customer_nodes: usize, data: &Path) -> ClusterConfig {
     small_cluster_of(customer_nodes, 1, data)
 }
 
 /// Like `small_cluster`, with several nodes in each database.
-pub fn small_cluster_of(customer_nodes: usize, product_nodes: usize, data: &Path) -> ClusterFile {
+pub fn small_cluster_of(customer_nodes: usize, product_nodes: usize, data: &Path) -> ClusterConfig {
     let options = StartOptions::standard(data, Ports::Free).unwrap();
-    let mut file = options.file;
+    let mut file = options.config;
     // Keep the ports reserved until the test process exits.
     std::mem::forget(options.ports);
     file.customer.truncate(customer_nodes);
@@ -45,10 +46,26 @@ pub fn small_cluster_of(customer_nodes: usize, product_nodes: usize, data: &Path
 }
 
 /// Writes the file next to the data.
-pub fn write(file: &ClusterFile, directory: &Path) -> PathBuf {
+pub fn write(file: &ClusterConfig, directory: &Path) -> PathBuf {
     let path = directory.join("small.toml");
     std::fs::write(&path, file.to_toml().unwrap()).unwrap();
     path
+}
+
+/// Writes the file into `directory`, and starts the chosen processes without a launcher.
+pub fn serve(
+    file: &ClusterConfig,
+    directory: &Path,
+    is_chosen: impl Fn(agora_runtime::Role, &str) -> bool,
+) -> Vec<Background> {
+    write(file, directory);
+    let start = |name| {
+        Background(command_in(directory, &format!("serve {name} --config small.toml")).spawn().unwrap())
+    };
+    file.processes()
+        .filter(|(role, name, _)| is_chosen(*role, name))
+        .map(|(_, name, _)| start(name))
+        .collect()
 }
 
 /// A running `up`, killed on drop.

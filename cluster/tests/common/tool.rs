@@ -19,9 +19,9 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// After this delay a second signal is no longer debounced.
 const PAST_DEBOUNCE: Duration = Duration::from_millis(1_200);
 /// Makes the command log the signals that it handles.
-const LOG: &str = "warn,agora_process=info";
+const LOG: &str = "warn,agora_runtime=info";
 /// The target of those log lines.
-const SIGNAL_LOG_TARGET: &str = "agora_process::shutdown";
+const SIGNAL_LOG_TARGET: &str = "agora_runtime::shutdown";
 const ATTEMPTS: usize = 4;
 
 /// A running command, killed on drop. Its children then exit by themselves.
@@ -134,7 +134,7 @@ pub fn force_shutdown(start: impl Fn() -> Tool) -> (Option<i32>, String) {
         let code = tool.wait_for_clean_exit();
         let took = signalled.elapsed();
         drop(held);
-        if is_blocked && took < agora_cluster::GRACE {
+        if is_blocked && took < agora_launcher::GRACE {
             return (code, tool.output());
         }
         attempts.push(if is_blocked { format!("it took {took:?}") } else { "nothing held it up".into() });

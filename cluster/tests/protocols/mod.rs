@@ -3,8 +3,7 @@
 use std::process::Command;
 
 use agora_machine::CLUSTER_VERSION;
-use agora_net::Address;
-use agora_process::{FreePorts, Tls};
+use agora_runtime::{FreePorts, Tls};
 
 use crate::common::*;
 use crate::market::until_version;
@@ -25,10 +24,11 @@ fn a_socket_client_and_pyjwt_work_with_and_without_tls() {
         let mut client = Command::new(&python);
         client.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/protocols/client.py")).env("no_proxy", "*");
         for (name, address) in ["seller-1", "buyer-1"].into_iter().zip(&mut ports) {
-            file.tcp.insert(name.into(), Address(address));
+            file.buyer.iter_mut().chain(&mut file.seller).find(|it| it.name == name).unwrap().tcp =
+                Some(address.into());
             client.arg(address.port().to_string());
         }
-        client.arg(file.url(file.seller[0].address)).args(file.tls.iter().map(|tls| &tls.ca));
+        client.arg(file.url(&file.seller[0].address)).args(file.tls.iter().map(|tls| &tls.ca));
         let _launcher = Launcher::up(&write(&file, home.path()));
         until_version(&file, CLUSTER_VERSION);
         let output = client.output().unwrap();

@@ -145,8 +145,10 @@ async fn a_revoked_client_loses_its_connections_and_others_keep_theirs() {
 async fn a_revoked_server_gets_no_more_calls_until_it_has_a_new_certificate() {
     let site = Site::new(1);
     let _launcher = Launcher::up(&site.path("small.toml"));
-    let (url, dialer) =
-        (site.file.url(site.file.financial.address), site.dialer("tls/admin", CertRole::Financial));
+    let (url, dialer) = (
+        site.file.url(&site.file.financial.members[0].address),
+        site.dialer("tls/admin", CertRole::Financial),
+    );
     let bank = PaymentClient::with_dialer(url, PATIENT_PAYMENTS, &dialer).unwrap();
     bank.void("pooled").await.unwrap();
     let channel = site.connect("tls/admin", &site.file.product[0]).await.unwrap();

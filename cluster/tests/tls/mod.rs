@@ -10,13 +10,14 @@ use std::time::Duration;
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Cents, Client, SellerClient};
 use agora_frontends::payment::{Card, Payment, PaymentClient};
-use agora_net::{Address, CertRole, Credentials, Dialer, PemFiles};
-use agora_process::{ClusterFile, Endpoint, FreePorts, Tls};
+use agora_net::{CertRole, Credentials, Dialer, PemFiles};
+use agora_proto::common;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, call};
 use agora_proto::trace::recorder_client::RecorderClient;
 use agora_proto::trace::{FollowRequest, LoseRequest};
-use agora_proto::{common, customer};
+use agora_proto::v1::customer;
+use agora_runtime::{ClusterConfig, Endpoint, FreePorts, Tls};
 use prost::Message;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
@@ -32,7 +33,7 @@ use crate::trace::Tracing;
 /// A cluster file, `small.toml`, at `localhost` with the certificates of `init`.
 struct Site {
     home: TempDir,
-    file: ClusterFile,
+    file: ClusterConfig,
 }
 
 impl Site {
@@ -42,7 +43,7 @@ impl Site {
             run_in(home.path(), &format!("init --host localhost --tls {}/tls", home.path().display())).1;
         let mut file = small_cluster_of(nodes, nodes, &home.path().join("data"));
         (file.tls, file.financial.approval_rate) =
-            (toml::from_str::<ClusterFile>(&printed).unwrap().tls, 1.0);
+            (toml::from_str::<ClusterConfig>(&printed).unwrap().tls, 1.0);
         let file = toml::from_str(&file.to_toml().unwrap().replace("127.0.0.1", "localhost")).unwrap();
         write(&file, home.path());
         Site { home, file }
@@ -110,7 +111,7 @@ impl Site {
 
     async fn connect(&self, holder: &str, node: &Endpoint) -> anyhow::Result<Channel> {
         let role = node.name.split('-').next().unwrap().parse().unwrap();
-        Ok(self.dialer(holder, role).connect(agora_net::endpoint(Address(node.address))?).await?)
+        Ok(self.dialer(holder, role).connect(node.address.endpoint()?).await?)
     }
 
     /// Writes straight to the customer database.
@@ -139,7 +140,7 @@ impl Site {
         frontend: &Endpoint,
         ca: Option<&Path>,
     ) -> anyhow::Result<Client<R>> {
-        let client = Client::with_ca_cert(vec![self.file.url(frontend.address)], patient(), ca)?;
+        let client = Client::with_ca_cert(vec![self.file.url(&frontend.address)], patient(), ca)?;
         client.create_account(&NewAccount::new("user", PASSWORD, "user")).await?;
         client.login("user", PASSWORD).await?;
         Ok(client)
@@ -164,7 +165,7 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
     site.run("cert admin --role admin --tls foreign");
     let _launcher = Launcher::up(&site.path("small.toml"));
     wait_a_second();
-    let bank = site.file.url(site.file.financial.address);
+    let bank = site.file.url(&site.file.financial.members[0].address);
     let agora_clients::model::Card { name, number, expiry, security_code } = card();
     let payment = Payment {
         transaction_id: "t",
@@ -189,17 +190,18 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
         }
         assert_refused(refusal, cause);
     }
-    for (name, address) in
-        [("customer-1", site.file.customer[0].address), ("financial", site.file.financial.address)]
-    {
-        assert_refused(connect_without_certificate(&site, Address(address)), "CertificateRequired");
+    for (name, address) in [
+        ("customer-1", &site.file.customer[0].address),
+        ("financial", &site.file.financial.members[0].address),
+    ] {
+        assert_refused(connect_without_certificate(&site, address), "CertificateRequired");
         until_file_has(&site.path(&format!("data/logs/{name}.log")), "UnknownIssuer");
         assert!(
             Dialer::default()
                 .http()
                 .build()
                 .unwrap()
-                .get(format!("http://{}/metrics", Address(address)))
+                .get(format!("http://{address}/metrics"))
                 .send()
                 .await
                 .is_err()
@@ -254,7 +256,7 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
 }
 
 #[allow(deprecated, reason = "ring is the only provider in this build")]
-fn connect_without_certificate(site: &Site, address: Address) -> anyhow::Result<usize> {
+fn connect_without_certificate(site: &Site, address: &agora_net::HostPort) -> anyhow::Result<usize> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(rustls::pki_types::pem::PemObject::from_pem_file(site.path("tls/ca.pem"))?)?;
     let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
@@ -277,14 +279,15 @@ async fn server_certificates_are_verified_and_reloaded() {
     wait_a_second();
     let by_ip = site.file.to_toml().unwrap().replace("localhost", "127.0.0.1");
     fs::write(site.path("by-ip.toml"), &by_ip).unwrap();
-    let by_ip: ClusterFile = toml::from_str(&by_ip).unwrap();
+    let by_ip: ClusterConfig = toml::from_str(&by_ip).unwrap();
     assert_refused(site.connect("tls/admin", &by_ip.customer[0]).await, "not valid for name");
     assert_refused(
         site.sign_up::<agora_clients::Buyer>(&by_ip.buyer[0], Some(&ca)).await,
         "not valid for name",
     );
     until("status shows it", || site.run("status --config by-ip.toml").contains("fails,"));
-    let impostor = Endpoint { name: "customer-1".into(), address: site.file.product[0].address };
+    let impostor =
+        Endpoint { tcp: None, name: "customer-1".into(), address: site.file.product[0].address.clone() };
     assert_refused(site.connect("tls/admin", &impostor).await, "server's certificate has the role product");
 
     for (flaw, cause) in
@@ -318,7 +321,7 @@ async fn expired_server_certificates_are_refused_until_they_are_renewed() {
     let _servers: Vec<_> =
         site.file.processes().map(|(_, name, _)| site.spawn(&format!("serve {name}"))).collect();
     for server in [&site.file.customer[0], &site.file.buyer[0]] {
-        until("it listens", || std::net::TcpStream::connect(Address(server.address).to_string()).is_ok());
+        until("it listens", || std::net::TcpStream::connect(server.address.to_string()).is_ok());
     }
     wait_a_second();
     assert_refused(site.create_account("tls/admin").await, "expired");
@@ -526,12 +529,12 @@ async fn only_the_operator_traces_a_process_or_makes_it_lose_messages() {
 
     site.run("cert admin --role admin --tls foreign");
     for (address, role) in [
-        (site.file.buyer[0].address, CertRole::Frontend),
-        (site.file.customer[0].address, CertRole::Customer),
-        (site.file.financial.address, CertRole::Financial),
+        (site.file.buyer[0].address.clone(), CertRole::Frontend),
+        (site.file.customer[0].address.clone(), CertRole::Customer),
+        (site.file.financial.members[0].address.clone(), CertRole::Financial),
     ] {
         let connect = async |holder| {
-            let channel = site.dialer(holder, role).connect(agora_net::endpoint(Address(address))?).await?;
+            let channel = site.dialer(holder, role).connect(address.endpoint()?).await?;
             anyhow::Ok(RecorderClient::new(channel))
         };
         assert_refused(connect("foreign/admin").await, "UnknownCA");

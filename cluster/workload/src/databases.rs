@@ -2,14 +2,11 @@
 
 use std::time::Instant;
 
-use agora_db_client::internal::{Customer, Product};
-use agora_db_client::{CallError, Database, Options, Schema};
+use agora_db_client::{CallError, Customer, Database, Options, Product, Schema};
 use agora_net::{Dialer, TlsError};
-use agora_process::internal::ClusterConfig;
-use agora_process::{Role, Tls};
 use agora_proto::common::Idempotency;
-use agora_proto::message;
 use agora_proto::v1::{customer, product};
+use agora_runtime::{ClusterConfig, Role, Tls};
 
 use crate::network::MTU_BYTES;
 
@@ -37,13 +34,13 @@ impl Canary {
             Canary::Customer(database) => {
                 let account = customer::CreateAccount { username: name, ..Default::default() };
                 let body = Some(customer::command::Body::CreateAccount(account));
-                let command = message!(customer::Command { idempotency, body });
+                let command = customer::Command { idempotency, body, ..Default::default() };
                 database.execute_once(&command, 0, deadline).await.map(drop)
             }
             Canary::Product(database) => {
                 let item = product::RegisterItem { name, ..Default::default() };
                 let body = Some(product::command::Body::RegisterItem(item));
-                let command = message!(product::Command { idempotency, body });
+                let command = product::Command { idempotency, body };
                 database.execute_once(&command, 0, deadline).await.map(drop)
             }
         }

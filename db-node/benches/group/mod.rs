@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use agora_group::raft::{RaftOptions, Running, start};
-use agora_group::{Failure, GroupHandle, MachineKind, Protocol};
+use agora_group::{Failure, GroupHandle, MachineKind, MemberOptions, Protocol};
+use agora_group_raft::Running;
 use agora_product::ProductDb;
-use agora_proto::product::command;
+use agora_proto::v1::product::command;
 use agora_storage::{Directory, Identity, Medium};
 use bytes::Bytes;
 use prost::Message;
@@ -70,17 +70,24 @@ pub fn open(root: &Path, me: usize, members: &[(String, SocketAddr)]) -> Directo
 
 pub async fn member(directory: Directory, me: usize, members: &[(String, SocketAddr)]) -> Member {
     let listener = TcpListener::bind(members[me].1).await.expect("its port");
-    let options = RaftOptions {
+    let options = MemberOptions {
         cluster: "bench".into(),
         me,
-        members: members.iter().cloned().enumerate().collect(),
+        members: members
+            .iter()
+            .map(|(name, address)| (name.clone(), (*address).into()))
+            .enumerate()
+            .collect(),
         directory,
         calls_max: 20_000,
+        peers: Default::default(),
     };
-    let (handle, service, running) = start(MachineKind::of::<ProductDb>(), options).await.expect("a member");
+    let (handle, service, running) =
+        agora_group_raft::start(MachineKind::of::<ProductDb>(), options).await.expect("a member");
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let server = tokio::spawn(async move {
-        let served = tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming);
+        let served =
+            tonic::transport::Server::builder().add_service(service.server()).serve_with_incoming(incoming);
         served.await.expect("a server");
     });
     Member { handle, running, server }

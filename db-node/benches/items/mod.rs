@@ -1,7 +1,7 @@
 //! Generates listings and price changes.
 
 use agora_proto::common::{Idempotency, ItemId};
-use agora_proto::product::{self, ChangePrice, Condition, RegisterItem, command, response};
+use agora_proto::v1::product::{self, ChangePrice, Condition, RegisterItem, command, response};
 use rand::Rng;
 use rand::rngs::StdRng;
 

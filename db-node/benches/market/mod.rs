@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Database, Product};
-use agora_process::Role;
 use agora_proto::database::StatusReply;
 use agora_proto::database::status_reply::Group;
-use agora_proto::product::Command;
+use agora_proto::v1::product::Command;
+use agora_runtime::Role;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;

@@ -129,19 +129,6 @@ impl Durable {
         if ids_are_valid { Ok(()) } else { Err(BrokenLog::Roster { members }) }
     }
 
-    /// Purges the applied entries if the log matches the state, which must be durable. Member ids are below
-    /// `members`.
-    pub fn purge_applied(&mut self, members: u16) {
-        let mut tip = Tip::new(members, RuleSet::default(), &self.base);
-        let upto = self.applied;
-        let applied = self.entries.iter().take_while(|entry| entry.sequence.slot <= upto);
-        let applied = applied.take_while(|entry| tip.follow(entry).is_ok()).count();
-        if (tip.slot, tip.epoch) == (self.applied, self.applied_epoch) {
-            self.base = tip.to_base();
-            self.entries.drain(..applied);
-        }
-    }
-
     /// The state of a new disk. Its member bootstraps a group, or joins an existing one.
     #[must_use]
     pub fn empty(disk: DiskId, incarnation: Incarnation) -> Self {

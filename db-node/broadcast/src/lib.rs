@@ -12,7 +12,6 @@
 //! `cargo run -p agora-broadcast --example kv`.
 
 mod config;
-#[doc(hidden)]
 pub mod describe;
 mod durable;
 mod entry;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use agora_identity::caller::Answer;
-use agora_identity_wire::Wire;
+use agora_identity::wire::Wire;
 use agora_net::hedged;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
@@ -115,7 +115,8 @@ async fn open(node: &Node, connector: &Connector) -> Result<Stream, OpenError> {
                 described.as_ref().and_then(Wire::from_wire).ok_or(OpenError::Description)?,
             ))
         }
-        None => Answer::Older,
+        // A node describes itself only to a caller that asks for a shop.
+        None => Answer::Silent,
     };
     Ok(Stream { pipeline: Arc::new(pipeline), replies: replies.into_inner(), rtt, answer })
 }

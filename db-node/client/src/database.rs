@@ -11,10 +11,10 @@ use agora_proto::database::{StatusReply, StatusRequest};
 use agora_proto::news::Notice;
 use agora_proto::shop::{Identity, Wanted};
 use agora_proto::system::Header;
+use futures::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
 
 use crate::attempts::{Attempts, CallError, Kind, OnOverload};
-use crate::compat::older_nodes::from_older_node;
 use crate::connector::Connector;
 use crate::group::Group;
 use crate::options::Options;
@@ -56,13 +56,11 @@ impl<S: Schema> Database<S> {
     }
 
     /// A client whose streams all ask for this group.
-    #[doc(hidden)]
     pub fn wanting(nodes: Vec<(String, HostPort)>, options: Options, dialer: Dialer, wanted: Wanted) -> Self {
         Self::build(nodes, options, dialer, wanted, None)
     }
 
     /// A client that calls only the shop's group. Clients that share a view call the same shop.
-    #[doc(hidden)]
     pub fn of_shop(
         nodes: Vec<(String, HostPort)>,
         options: Options,
@@ -89,17 +87,6 @@ impl<S: Schema> Database<S> {
         Database { group: Arc::new(group), on_overload: OnOverload::FailFast, shop: 0, schema: PhantomData }
     }
 
-    /// A handle on the same connections for other message types. Only `compat` modules need it.
-    #[doc(hidden)]
-    pub fn cast<T>(&self) -> Database<T> {
-        Database {
-            group: Arc::clone(&self.group),
-            on_overload: self.on_overload,
-            shop: self.shop,
-            schema: PhantomData,
-        }
-    }
-
     /// Connects now, on the current runtime, so that calls can come from other runtimes.
     pub fn start(&self) {
         self.group.start();
@@ -113,14 +100,12 @@ impl<S: Schema> Database<S> {
     }
 
     /// Makes this handle's calls fail once the client has moved on to another shop, as after a restore.
-    #[doc(hidden)]
     #[must_use]
     pub fn pinned(self) -> Self {
         Database { shop: self.shop(), ..self }
     }
 
     /// Why all calls fail at once, if the nodes are known not to be the shop's.
-    #[doc(hidden)]
     pub fn foreign_because(&self) -> Option<String> {
         self.group.nodes.foreign_because()
     }
@@ -176,7 +161,7 @@ impl<S: Schema> Database<S> {
     ) -> Result<S::Response, CallError> {
         let body = [command.encode_to_vec(), header.encode_to_vec()].concat();
         let mut attempts = Attempts::new(Kind::Command, self.on_overload, self.shop(), deadline.into());
-        let response = self.group.call(body.into(), &mut attempts).await.or_else(from_older_node::<S>)?;
+        let response = self.group.call(body.into(), &mut attempts).await?;
         S::Response::decode(response)
             .map_err(|error| CallError::OutcomeUnknown(format!("the node's response can't be read: {error}")))
     }
@@ -203,11 +188,7 @@ impl<S: Schema> Database<S> {
         deadline: std::time::Instant,
     ) -> Result<R, CallError> {
         let mut attempts = Attempts::new(Kind::Query, self.on_overload, self.shop(), deadline.into());
-        let response = self
-            .group
-            .call(query.encode_to_vec().into(), &mut attempts)
-            .await
-            .or_else(from_older_node::<S>)?;
+        let response = self.group.call(query.encode_to_vec().into(), &mut attempts).await?;
         R::decode(response)
             .map_err(|error| CallError::Unavailable(format!("the node's response can't be read: {error}")))
     }
@@ -222,8 +203,25 @@ impl<S: Schema> Database<S> {
         self.group.status(node, StatusRequest { checksum, checksum_at: 0 }).await
     }
 
+    /// Fails, with the reason, unless a node reports that this cluster version or a later one is in force.
+    pub async fn require_version(&self, needed: u32) -> Result<(), String> {
+        let mut replies: FuturesUnordered<_> =
+            (0..self.group.nodes.all().len()).map(|node| self.status(node, false)).collect();
+        let mut highest = None;
+        while let Some(reply) = replies.next().await {
+            highest =
+                highest.max(reply.ok().and_then(|reply| reply.system).map(|system| system.cluster_version));
+            if highest >= Some(needed) {
+                return Ok(());
+            }
+        }
+        let found = highest.map_or("reports no cluster version".into(), |version| {
+            format!("is at cluster version {version}")
+        });
+        Err(format!("the {} database {found}, and must reach {needed}", S::DATABASE))
+    }
+
     /// Passes on the notices of all nodes, until the future is dropped.
-    #[doc(hidden)]
     pub async fn follow_news(&self, notify: impl FnMut(Notice)) -> Infallible {
         self.group.start();
         crate::news::follow(&self.group.nodes, &self.group.connector, notify).await

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_proto::internal::{TICKS, smoothed_rtt, until_silent_for};
+use agora_proto::{TICKS, smoothed_rtt, until_silent_for};
 use tokio::time::{Instant, sleep};
 
 use crate::pipeline::Pipeline;

@@ -12,7 +12,7 @@ use agora_proto::database::{
     BroadcastStatus, Call, ChangeSeatReply, ChangeSeatRequest, Failure, MovedMember, RaftStatus, Reply,
     StatusReply, StatusRequest, reply, status_reply,
 };
-use agora_proto::{customer, product};
+use agora_proto::v1::{customer, product};
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -155,7 +155,11 @@ impl Group {
     }
 
     fn database<S: Schema>(&self, options: Options) -> Database<S> {
-        Database::connect(self.nodes.clone(), options)
+        Database::new(
+            self.nodes.iter().map(|(name, address)| (name.clone(), (*address).into())).collect(),
+            options,
+            Default::default(),
+        )
     }
 
     fn calls(&self) -> Vec<usize> {
@@ -237,8 +241,8 @@ async fn a_call_to_a_stalled_node_fails_over() {
 
 #[tokio::test]
 async fn a_call_to_unreachable_nodes_fails_at_its_deadline() {
-    let nodes = vec![("node-0".to_string(), SocketAddr::from(([127, 0, 0, 1], 1)))];
-    let database: Database<Customer> = Database::connect(nodes, Options::default());
+    let nodes = vec![("node-0".to_string(), ([127, 0, 0, 1], 1).into())];
+    let database: Database<Customer> = Database::new(nodes, Options::default(), Default::default());
     let soon = Instant::now() + Duration::from_millis(50);
     let unavailable = database.execute(&customer::Command::default(), soon).await.unwrap_err();
     assert!(matches!(unavailable, CallError::Unavailable(_)), "{unavailable:?}");
@@ -511,7 +515,7 @@ async fn a_slow_reply_arrives_although_its_stream_was_replaced() {
 async fn a_handshake_that_outlasts_the_connect_timeout_is_not_discarded() {
     let group = Group::start(vec![always(Act::Answer)], "").await;
     let (starved, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), group.nodes[0].1);
-    let nodes = vec![("node-0".into(), starved.local_addr().unwrap())];
+    let nodes = vec![("node-0".into(), starved.local_addr().unwrap().into())];
     tokio::spawn(async move {
         while let Ok((mut near, _)) = starved.accept().await {
             tokio::spawn(async move {
@@ -521,6 +525,6 @@ async fn a_handshake_that_outlasts_the_connect_timeout_is_not_discarded() {
             });
         }
     });
-    let database = Database::<Customer>::connect(nodes, Options::default());
+    let database = Database::<Customer>::new(nodes, Options::default(), Default::default());
     database.execute(&customer::Command::default(), test_deadline()).await.unwrap();
 }

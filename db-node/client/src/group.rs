@@ -9,9 +9,9 @@ use agora_proto::SessionPool;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{StatusReply, StatusRequest, call};
 use agora_proto::limits::COMMAND_BYTES;
-use agora_recorder::To;
-use agora_recorder::calls::database_label;
-use agora_telemetry::Span;
+use agora_runtime::recorder::To;
+use agora_runtime::recorder::calls::database_label;
+use agora_runtime::telemetry::Span;
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -259,8 +259,8 @@ impl Group {
             None => attempts.deadline.min(now + timeout),
         };
         let record = |id, body: &call::Body| {
-            if agora_recorder::is_on() {
-                agora_recorder::sent(
+            if agora_runtime::recorder::is_on() {
+                agora_runtime::recorder::sent(
                     id,
                     Some(To::Process(node.name.clone())),
                     database_label(self.database, body),

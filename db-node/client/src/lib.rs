@@ -20,7 +20,6 @@
 
 mod address_book;
 mod attempts;
-mod compat;
 mod connection;
 mod connector;
 mod database;
@@ -39,24 +38,14 @@ mod routing;
 mod schema;
 mod shop_view;
 
+pub use agora_identity::Store;
 pub use agora_proto::database::{BroadcastStatus, RaftStatus, StatusReply, status_reply};
 pub use attempts::CallError;
-#[allow(clippy::disallowed_types)]
-pub use compat::{Customer, Product};
+pub use connector::STATUS_BYTES_MAX;
 pub use database::Database;
+pub use operations::{
+    last_backup, record_backup, reset_password, rotate_signing_key, set_disabled, signing_keys,
+};
 pub use options::Options;
-pub use schema::{Commands, Schema};
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use agora_identity::Store;
-
-    pub use crate::connector::STATUS_BYTES_MAX;
-    pub use crate::operations::{
-        any_purchase, last_backup, record_backup, reset_password, rotate_signing_key, set_disabled,
-        signing_keys,
-    };
-    pub use crate::schema::{Customer, Ledger, Product};
-    pub use crate::shop_view::ShopView;
-}
+pub use schema::{Commands, Customer, Ledger, Product, Schema};
+pub use shop_view::ShopView;

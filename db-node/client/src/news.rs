@@ -7,7 +7,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_proto::message;
 use agora_proto::news::news_client::NewsClient;
 use agora_proto::news::{FollowRequest, HEARTBEAT, Notice};
 use tokio::sync::mpsc;
@@ -45,7 +44,7 @@ pub(crate) async fn follow(
                 if notified.elapsed() < SILENCE {
                     continue;
                 }
-                message!(Notice { is_about_all: true })
+                Notice { is_about_all: true, ..Default::default() }
             }
         };
         notified = Instant::now();

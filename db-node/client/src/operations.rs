@@ -4,10 +4,11 @@
 use std::time::{Duration, Instant};
 
 use agora_proto::common::{Idempotency, Refusal};
-use agora_proto::message;
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::query::Body as Question;
+use agora_proto::v1::customer::response::Body;
 use agora_proto::v1::customer::{
     Account, Command, Empty, ResetPassword, Response, RotateSigningKey, SetDisabled, SigningKey, SigningKeys,
-    command::Body as Change, query::Body as Question, response::Body,
 };
 use prost::Message;
 
@@ -51,10 +52,9 @@ async fn change_account(
     idempotency: Idempotency,
     deadline: Instant,
 ) -> Outcome<Account> {
-    let command = message!(Command { idempotency: Some(idempotency), body: Some(change) });
+    let command = Command { idempotency: Some(idempotency), body: Some(change), ..Default::default() };
     match database.execute(&command, deadline).await?.body {
         Some(Body::Account(account)) => Ok(Ok(account)),
-        Some(Body::UnknownCall(refusal)) => Err(CallError::Malformed(refusal.detail)),
         other => refused(other),
     }
 }
@@ -73,7 +73,7 @@ pub async fn rotate_signing_key(
     deadline: Instant,
 ) -> Outcome<SigningKeys> {
     let overlap_ms = overlap.as_millis().try_into().unwrap_or(u64::MAX);
-    let rotation = message!(RotateSigningKey { old, new: Some(new), overlap_ms });
+    let rotation = RotateSigningKey { old, new: Some(new), overlap_ms };
     keys(database.execute(&Change::RotateSigningKey(rotation).into(), deadline).await?)
 }
 
@@ -85,14 +85,6 @@ pub async fn last_backup(database: &Database<Customer>, deadline: Instant) -> Ou
 /// Sets the date of the last backup to now, and returns it.
 pub async fn record_backup(database: &Database<Customer>, deadline: Instant) -> Outcome<Duration> {
     date(database.execute(&Change::RecordBackup(Empty::default()).into(), deadline).await?)
-}
-
-/// The id of some completed purchase, if there is one.
-pub async fn any_purchase(database: &Database<Customer>, deadline: Instant) -> Outcome<Option<[u8; 16]>> {
-    match database.query(&Question::GetAnyPurchase(Empty::default()).into(), deadline).await?.body {
-        Some(Body::PurchaseId(id)) => Ok(Ok(id[..].try_into().ok())),
-        other => refused(other),
-    }
 }
 
 fn keys(response: Response) -> Outcome<SigningKeys> {
@@ -111,9 +103,7 @@ fn date(response: Response) -> Outcome<Duration> {
 
 fn refused<T>(body: Option<Body>) -> Outcome<T> {
     match body {
-        Some(Body::Refusal(refusal)) => Ok(Err(refusal)),
-        // A node that lacks these calls gives the same refusal as a group that waits for it.
-        Some(Body::UnknownCall(_)) => Ok(Err(Refusal::needs_version(7))),
+        Some(Body::Refusal(refusal) | Body::UnknownCall(refusal)) => Ok(Err(refusal)),
         _ => Err(CallError::OutcomeUnknown("unexpected response from the customer database".into())),
     }
 }

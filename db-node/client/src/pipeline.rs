@@ -103,7 +103,7 @@ impl Pipeline {
 
     /// Passes a reply to its caller, unless the call was cancelled.
     pub(crate) fn complete(&self, reply: Reply) {
-        agora_recorder::calls::answered(reply.id);
+        agora_runtime::recorder::calls::answered(reply.id);
         let mut waiting = self.waiting.lock();
         waiting.replies += 1;
         let answer = waiting.by_id.as_mut().and_then(|by_id| by_id.remove(&reply.id));

@@ -21,9 +21,6 @@ pub trait Schema: Send + Sync + 'static {
     const DATABASE: &'static str;
     /// Where its commands go.
     const COMMANDS: Commands;
-    /// Whether `Response` has `unknown_call`. If not, a call that a node does not know fails as malformed.
-    #[doc(hidden)]
-    const HAS_UNKNOWN_CALL: bool = false;
     /// A write.
     type Command: Message;
     /// A read.
@@ -34,10 +31,7 @@ pub trait Schema: Send + Sync + 'static {
     fn refusal(response: &Self::Response) -> Option<&Refusal>;
 
     /// Whether the node did not know the call.
-    #[doc(hidden)]
-    fn is_unknown_call(_response: &Self::Response) -> bool {
-        false
-    }
+    fn is_unknown_call(response: &Self::Response) -> bool;
 }
 
 /// Whether the deduplication table keeps this response, so that all attempts get it. Transient refusals are
@@ -51,9 +45,9 @@ pub(crate) fn is_deduplicated<S: Schema>(response: &Bytes) -> bool {
         })
 }
 
-/// Defines a schema over a module's messages. `$unknown` names the response to an unknown call, if it has one.
+/// Defines a schema over a module's messages.
 macro_rules! schema {
-    ($(#[$doc:meta])+ $name:ident: $database:literal, $commands:ident, $messages:ident $(, $unknown:ident)?) => {
+    ($(#[$doc:meta])+ $name:ident: $database:literal, $commands:ident, $messages:ident) => {
         $(#[$doc])+
         #[derive(Clone, Copy, Debug)]
         pub enum $name {}
@@ -61,7 +55,6 @@ macro_rules! schema {
         impl Schema for $name {
             const DATABASE: &'static str = $database;
             const COMMANDS: Commands = Commands::$commands;
-            const HAS_UNKNOWN_CALL: bool = !stringify!($($unknown)?).is_empty();
             type Command = $messages::Command;
             type Query = $messages::Query;
             type Response = $messages::Response;
@@ -69,30 +62,29 @@ macro_rules! schema {
             fn refusal(response: &Self::Response) -> Option<&Refusal> {
                 use $messages::response::Body;
                 match &response.body {
-                    Some(Body::Refusal(refusal) $(| Body::$unknown(refusal))?) => Some(refusal),
+                    Some(Body::Refusal(refusal) | Body::UnknownCall(refusal)) => Some(refusal),
                     _ => None,
                 }
             }
 
-            $(fn is_unknown_call(response: &Self::Response) -> bool {
-                matches!(response.body, Some($messages::response::Body::$unknown(_)))
-            })?
+            fn is_unknown_call(response: &Self::Response) -> bool {
+                matches!(response.body, Some($messages::response::Body::UnknownCall(_)))
+            }
         }
     };
 }
-pub(crate) use schema;
 
 schema! {
     /// The customer database: accounts, sessions, carts, purchases, orders.
-    Customer: "customer", ToAnyNode, customer, UnknownCall
+    Customer: "customer", ToAnyNode, customer
 }
 schema! {
     /// The product database: items, search, stock, reservations, feedback.
-    Product: "product", ToTheLeader, product, UnknownCall
+    Product: "product", ToTheLeader, product
 }
 schema! {
     /// The financial service's ledger. With TLS, it takes the admin certificate.
-    Ledger: "financial", ToTheLeader, ledger, UnknownCall
+    Ledger: "financial", ToTheLeader, ledger
 }
 
 #[cfg(test)]
@@ -104,7 +96,7 @@ mod tests {
         let refused = customer::response::Body::Refusal(Refusal::field("name", "is too long"));
         for is_final in [is_deduplicated::<Customer>, is_deduplicated::<Product>, is_deduplicated::<Ledger>] {
             assert!(is_final(&customer::Response::from(refused.clone()).encode_to_vec().into()));
-            assert!(!is_final(&agora_proto::internal::unknown_call_response()));
+            assert!(!is_final(&agora_proto::unknown_call_response()));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_identity::Store;
 use agora_identity::caller::{Answer, Choice, Verdict};
-use agora_identity_wire::Wire;
+use agora_identity::wire::Wire;
 use agora_proto::shop;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

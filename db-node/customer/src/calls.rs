@@ -1,107 +1,109 @@
-//! Decodes commands and queries, checks their structure, and encodes responses.
+//! The table of calls: one row for each command and query of `customer.proto`.
 
-use std::ops::RangeInclusive;
-
-use agora_machine::{Call, Malformed};
-use agora_proto::common::{Idempotency, Refusal};
-use agora_proto::internal::CallMessage;
-use agora_proto::limits::COMMAND_BYTES;
-use agora_proto::system::Header;
-use agora_proto::v1::customer::{Command, Query, Response, command::Body as Change, query, response};
+use agora_machine::OnFullDisk::{Refused, Runs};
+use agora_machine::Reads::{History, Memory};
+use agora_machine::Sender::{Frontend, Operator};
+use agora_machine::{
+    CHECKOUT, CommandRow, EDITS, EVENTS, FIRST_CLUSTER_VERSION as FIRST, OPERATIONS, ORDERS, QueryRow,
+};
+use agora_proto::v1::customer::{BeginOrder, command, query};
 use bytes::Bytes;
-use prost::Message;
 
-use crate::keys::TokenHash;
-use crate::validate;
-
-/// The fields of the commands that stand alone: they are idempotent, and ignore the rest of their message, even if
-/// that is invalid. Logs were applied by this rule.
-const STANDALONE: RangeInclusive<u32> = 200..=201;
-
-/// A well-formed command.
-pub(crate) struct Parsed {
-    pub session: Option<TokenHash>,
-    pub once: Option<DedupKeys>,
-    pub change: Change,
+/// Why a retry of a command takes no second effect.
+#[derive(Clone, Copy)]
+pub(crate) enum Dedup<'a> {
+    /// Its response is stored under its idempotency key.
+    Key(Owner<'a>),
+    /// The same in a separate quota, so that a user who has exhausted the other can still log in and buy.
+    PriorityKey(Owner<'a>),
+    /// It is idempotent, and needs no key.
+    Inherent,
+    /// It is idempotent, and ignores the rest of its message, even if that is invalid.
+    Standalone,
 }
 
-pub(crate) fn parse_command(bytes: &[u8]) -> Result<Parsed, Malformed> {
-    check_size("command", bytes)?;
-    let change = match parse_all_fields(bytes) {
-        Ok(Parsed { change: change @ (Change::RotateSigningKey(_) | Change::RecordBackup(_)), .. }) => change,
-        Ok(parsed) => return Ok(parsed),
-        Err(malformed) => {
-            let standalone = Command::decode_fields(bytes, &|field| STANDALONE.contains(&field));
-            standalone.ok().and_then(|command| command.body).ok_or(malformed)?
-        }
+/// Whose share of the deduplication budget a response counts against, unless the command's header says.
+#[derive(Clone, Copy)]
+pub(crate) enum Owner<'a> {
+    Anonymous,
+    User(u64),
+    /// The user of the session with this token hash.
+    Session(&'a Bytes),
+}
+
+pub(crate) fn command_row(command: &command::Body) -> CommandRow<Dedup<'_>> {
+    use Dedup::*;
+    use Owner::*;
+    use command::Body::*;
+    let (since, sender, reads, on_full_disk, dedup) = match command {
+        CreateAccount(_) => (FIRST, Frontend, Memory, Refused, Key(Anonymous)),
+        OpenSession(it) => (FIRST, Frontend, Memory, Runs, PriorityKey(User(it.role().owner(it.user_id)))),
+        CloseSession(it) => (FIRST, Frontend, Memory, Runs, PriorityKey(Session(&it.token_hash))),
+        TouchSession(it) => (FIRST, Frontend, Memory, Runs, Key(Session(&it.token_hash))),
+        AddToCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
+        RemoveFromCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
+        SaveCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
+        ClearCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
+        BeginPurchase(it) => (FIRST, Frontend, History, Runs, PriorityKey(Session(&it.token_hash))),
+        CompletePurchase(_) => (FIRST, Frontend, History, Runs, Inherent),
+        AbortPurchase(_) => (FIRST, Frontend, History, Runs, Inherent),
+        SettlePurchase(_) => (FIRST, Frontend, History, Runs, Inherent),
+        ClaimPurchases(_) => (FIRST, Frontend, History, Runs, Inherent),
+        Sweep(_) => (FIRST, Frontend, History, Runs, Inherent),
+        ClaimKey(_) => (FIRST, Frontend, Memory, Refused, Key(Anonymous)),
+        LogIn(_) => (EDITS, Frontend, Memory, Runs, PriorityKey(Anonymous)),
+        FailLogin(_) => (EDITS, Frontend, Memory, Runs, Key(Anonymous)),
+        ChangePassword(it) => (EDITS, Frontend, Memory, Runs, PriorityKey(Session(&it.token_hash))),
+        CloseAccount(it) => (EDITS, Frontend, Memory, Runs, Key(Session(&it.token_hash))),
+        SetDisabled(_) => (EDITS, Operator, Memory, Runs, Key(Anonymous)),
+        FinishWithdrawals(_) => (EDITS, Frontend, Memory, Runs, Inherent),
+        InitSigningKey(_) => (EDITS, Frontend, Memory, Runs, Inherent),
+        RotateSigningKey(_) => (OPERATIONS, Operator, Memory, Runs, Standalone),
+        RecordBackup(_) => (OPERATIONS, Operator, Memory, Runs, Standalone),
+        BeginOrder(it) => (ORDERS, Frontend, History, Runs, PriorityKey(buyer(Some(it)))),
+        ChangeLine(it) => (ORDERS, Frontend, History, Runs, Key(Session(&it.token_hash))),
+        AdvanceRefund(_) => (ORDERS, Frontend, History, Runs, Inherent),
+        ClaimRefunds(_) => (ORDERS, Frontend, History, Runs, Inherent),
+        CompleteOrder(_) => (EVENTS, Frontend, History, Runs, Inherent),
+        Checkout(it) => (CHECKOUT, Frontend, History, Runs, PriorityKey(buyer(it.order.as_ref()))),
+        SetTracking(it) => (CHECKOUT, Frontend, History, Runs, Key(Session(&it.token_hash))),
+        ResetPassword(_) => (CHECKOUT, Operator, Memory, Runs, Key(Anonymous)),
     };
-    Ok(Parsed { session: None, once: None, change })
+    CommandRow { since, sender, reads, on_full_disk, dedup }
 }
 
-fn parse_all_fields(bytes: &[u8]) -> Result<Parsed, Malformed> {
-    let command = Command::decode_call(bytes).map_err(|error| Malformed(format!("no command: {error}")))?;
-    let malformed = |refusal: Refusal| Malformed(format!("{} {}", refusal.field, refusal.detail));
-    let once = command.idempotency.as_ref().map(|key| DedupKeys::new(key, command.claim.as_ref()));
-    let once = once.transpose().map_err(malformed)?;
-    if once.is_none() && command.claim.is_some() {
-        return Err(Malformed("a claim without an idempotency key".into()));
-    }
-    let session = Some(&command.session).filter(|session| !session.is_empty());
-    let session = session.map(validate::token_hash).transpose().map_err(malformed)?;
-    Ok(Parsed { session, once, change: command.body.ok_or_else(|| no_body("command"))? })
+fn buyer(order: Option<&BeginOrder>) -> Owner<'_> {
+    let purchase = order.and_then(|order| order.purchase.as_ref());
+    purchase.map_or(Owner::Anonymous, |purchase| Owner::Session(&purchase.token_hash))
 }
 
-pub(crate) fn parse_query(bytes: &[u8]) -> Result<query::Body, Malformed> {
-    check_size("query", bytes)?;
-    let query = Query::decode_call(bytes).map_err(|error| Malformed(format!("no query: {error}")))?;
-    query.body.ok_or_else(|| no_body("query"))
-}
-
-fn check_size(kind: &str, bytes: &[u8]) -> Result<(), Malformed> {
-    if bytes.len() > COMMAND_BYTES {
-        return Err(Malformed(format!("a {kind} has at most {COMMAND_BYTES} bytes, not {}", bytes.len())));
-    }
-    Ok(())
-}
-
-pub(crate) fn no_body(kind: &str) -> Malformed {
-    Malformed(format!("a {kind} without a body, or of a later version"))
-}
-
-pub(crate) fn respond(outcome: Result<response::Body, Refusal>) -> Bytes {
-    Response::from(outcome.unwrap_or_else(response::Body::Refusal)).encode_to_vec().into()
-}
-
-/// A validated idempotency key and request fingerprint.
-pub(crate) struct Key {
-    pub key: [u8; 32],
-    pub fingerprint: [u8; 32],
-}
-
-impl Key {
-    pub(crate) fn call(&self, header: Header) -> Call {
-        Call { key: self.key, fingerprint: self.fingerprint, header }
-    }
-
-    pub(crate) fn new(idempotency: &Idempotency) -> Result<Self, Refusal> {
-        let hash = |field: &'static str, bytes: &Bytes| {
-            <[u8; 32]>::try_from(&bytes[..]).map_err(|_| Refusal::field(field, "must have 32 bytes"))
-        };
-        Ok(Key {
-            key: hash("idempotency.key", &idempotency.key)?,
-            fingerprint: hash("idempotency.fingerprint", &idempotency.fingerprint)?,
-        })
-    }
-}
-
-/// A command's own key, and another that it claims.
-pub(crate) struct DedupKeys {
-    pub own: Key,
-    pub claim: Option<Key>,
-}
-
-impl DedupKeys {
-    pub(crate) fn new(own: &Idempotency, claim: Option<&Idempotency>) -> Result<Self, Refusal> {
-        Ok(DedupKeys { own: Key::new(own)?, claim: claim.map(Key::new).transpose()? })
-    }
+/// A query needs a later version only if an earlier one would make its answer wrong.
+pub(crate) fn query_row(query: &query::Body) -> QueryRow {
+    use query::Body::*;
+    let (since, sender, reads) = match query {
+        GetCredentials(_) => (FIRST, Frontend, Memory),
+        GetSession(_) => (FIRST, Frontend, Memory),
+        GetCart(_) => (FIRST, Frontend, Memory),
+        ListPurchases(_) => (FIRST, Frontend, History),
+        GetPurchase(_) => (FIRST, Frontend, History),
+        GetAccount(_) => (FIRST, Frontend, Memory),
+        GetUnfinished(_) => (FIRST, Frontend, Memory),
+        GetOver(_) => (FIRST, Frontend, History),
+        MatchKey(_) => (FIRST, Frontend, History),
+        GetChallenge(_) => (FIRST, Frontend, Memory),
+        ListSales(_) => (FIRST, Frontend, History),
+        ListWithdrawals(_) => (FIRST, Frontend, Memory),
+        GetSigningKeys(_) => (FIRST, Frontend, Memory),
+        GetLastBackup(_) => (OPERATIONS, Frontend, Memory),
+        GetAnyPurchase(_) => (FIRST, Frontend, History),
+        ListOrders(_) => (FIRST, Frontend, History),
+        ListSoldLines(_) => (FIRST, Frontend, History),
+        GetUnfinishedRefunds(_) => (FIRST, Frontend, Memory),
+        HasBought(_) => (FIRST, Frontend, History),
+        GetSavedCart(_) => (FIRST, Frontend, Memory),
+        GetPurchaseDetails(_) => (FIRST, Frontend, History),
+        ListEvents(_) => (EVENTS, Frontend, History),
+        GetSoldLine(_) => (FIRST, Frontend, History),
+    };
+    QueryRow { since, sender, reads }
 }

@@ -21,7 +21,7 @@ impl CustomerDb {
         let (token, id) =
             (validate::token_hash(&begin.token_hash)?, validate::purchase_id(&begin.purchase_id)?);
         // By the time of a retry, its own purchase may have changed both carts.
-        if begin.only_go_on || self.purchases.row(id).is_some() {
+        if begin.resume_only || self.purchases.row(id).is_some() {
             return self.begin_order(now, order);
         }
         let buyer_id = self.sessions.buyer(&token, now)?;

@@ -2,83 +2,18 @@
 //!
 //! The deduplication table stores refusals with their text, so rewording one changes the state checksum.
 
-use agora_machine::internal::{CHECKOUT, EDITS, EVENTS, OPERATIONS, ORDERS};
-use agora_machine::{FIRST_CLUSTER_VERSION, Malformed, Timestamp};
+use agora_machine::{Malformed, OnFullDisk, Timestamp};
 use agora_proto::common::{Code, Refusal};
-use agora_proto::v1::customer::{Done, command::Body as Change, response::Body};
+use agora_proto::v1::customer::Done;
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::response::Body;
 use bytes::Bytes;
 
-use crate::calls::{Parsed, parse_command, respond};
+use crate::calls::command_row;
+use crate::codec::{Parsed, parse_command, respond};
 use crate::state::CustomerDb;
 
-/// Who may send a command.
-#[derive(PartialEq)]
-enum Sender {
-    Frontend,
-    Operator,
-}
-
-/// The cluster version that a command needs, and who may send it.
-fn requirements(change: &Change) -> (u32, Sender) {
-    use Change::*;
-    match change {
-        CreateAccount(_) | OpenSession(_) | CloseSession(_) | TouchSession(_) | AddToCart(_)
-        | RemoveFromCart(_) | SaveCart(_) | ClearCart(_) | BeginPurchase(_) | CompletePurchase(_)
-        | AbortPurchase(_) | SettlePurchase(_) | ClaimPurchases(_) | Sweep(_) | ClaimKey(_) => {
-            (FIRST_CLUSTER_VERSION, Sender::Frontend)
-        }
-        LogIn(_) | FailLogin(_) | ChangePassword(_) | CloseAccount(_) => (EDITS, Sender::Frontend),
-        FinishWithdrawals(_) | InitSigningKey(_) => (EDITS, Sender::Frontend),
-        SetDisabled(_) => (EDITS, Sender::Operator),
-        RotateSigningKey(_) | RecordBackup(_) => (OPERATIONS, Sender::Operator),
-        BeginOrder(_) | ChangeLine(_) | AdvanceRefund(_) | ClaimRefunds(_) => (ORDERS, Sender::Frontend),
-        CompleteOrder(_) => (EVENTS, Sender::Frontend),
-        Checkout(_) | SetTracking(_) => (CHECKOUT, Sender::Frontend),
-        ResetPassword(_) => (CHECKOUT, Sender::Operator),
-        // A command that is missing above is refused at every version.
-        _ => (u32::MAX, Sender::Operator),
-    }
-}
-
-/// What a nearly full disk refuses, besides new purchases. Logins and running sagas go on.
-fn is_new_work(change: &Change) -> bool {
-    matches!(
-        change,
-        Change::CreateAccount(_)
-            | Change::AddToCart(_)
-            | Change::RemoveFromCart(_)
-            | Change::SaveCart(_)
-            | Change::ClearCart(_)
-            | Change::ClaimKey(_)
-    )
-}
-
 impl CustomerDb {
-    /// Whether only an operator may send this command.
-    pub fn is_operator_command(command: &[u8]) -> bool {
-        parse_command(command).is_ok_and(|parsed| requirements(&parsed.change).1 == Sender::Operator)
-    }
-
-    pub(crate) fn reads_history(&self, command: &[u8]) -> bool {
-        let Ok(Parsed { once, change, .. }) = parse_command(command) else { return false };
-        matches!(
-            change,
-            Change::BeginPurchase(_)
-                | Change::CompletePurchase(_)
-                | Change::AbortPurchase(_)
-                | Change::SettlePurchase(_)
-                | Change::ClaimPurchases(_)
-                | Change::Sweep(_)
-                | Change::BeginOrder(_)
-                | Change::ChangeLine(_)
-                | Change::AdvanceRefund(_)
-                | Change::ClaimRefunds(_)
-                | Change::CompleteOrder(_)
-                | Change::Checkout(_)
-                | Change::SetTracking(_)
-        ) || once.is_some() && self.system.dedup_reads_history(&self.answers, command)
-    }
-
     pub(crate) fn apply_command(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let is_control = self.system.apply(now, command, || self.accounts.highest_id());
         let now = self.clock.advance(self.system.uptime(now));
@@ -89,8 +24,8 @@ impl CustomerDb {
             Ok(parsed) => parsed,
             Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
         };
-        // Before deduplication: an older build cannot parse these, and so records nothing.
-        if let Err(too_new) = self.system.require(requirements(&change).0) {
+        // Before deduplication: the build that logged this may not have known the command, and recorded nothing.
+        if let Err(too_new) = self.system.require(command_row(&change).since) {
             return respond(Err(too_new));
         }
         if let Some(throttled) = self.throttled(now, &change) {
@@ -106,7 +41,7 @@ impl CustomerDb {
     }
 
     pub(crate) fn execute(&mut self, now: Timestamp, change: Change) -> Result<Body, Refusal> {
-        if is_new_work(&change) {
+        if command_row(&change).on_full_disk == OnFullDisk::Refused {
             self.system.check_disk_space()?;
         }
         match change {
@@ -145,7 +80,6 @@ impl CustomerDb {
             Change::Checkout(command) => self.checkout(now, command),
             Change::SetTracking(command) => self.set_tracking(now, command),
             Change::ResetPassword(command) => self.reset_password(command),
-            _ => Err(Refusal::new(Code::MalformedRequest, "a command of a later version")),
         }
     }
 }

@@ -12,10 +12,13 @@ use agora_machine::{Call, Lookup, System, Timestamp};
 use agora_proto::common::{Code, Idempotency, Refusal, Role};
 use agora_proto::limits::ANSWER_KEPT;
 use agora_proto::system::Header;
-use agora_proto::v1::customer::{Done, PurchaseState, command::Body as Change, response::Body};
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::{Done, PurchaseState};
 use bytes::Bytes;
 
-use crate::calls::{DedupKeys, Key, respond};
+use crate::calls::{Dedup, Owner, command_row};
+use crate::codec::{DedupKeys, Key, respond};
 use crate::limits::{DROPPED_PER_ADDED, ms};
 use crate::state::CustomerDb;
 use crate::validate;
@@ -58,29 +61,24 @@ impl CustomerDb {
         }
     }
 
-    /// Logins, logouts and purchases have a separate quota, so a user who exhausts the other can still buy.
+    /// The header with the owner that the response counts against. Its complement is the user's priority quota.
     pub(crate) fn header(&self, command: &[u8], change: &Change) -> Header {
-        let header = System::header(command, || self.user_of(change).unwrap_or(0));
-        if has_priority(change) { Header { owner: !header.owner, ..header } } else { header }
+        let header = |owner| System::header(command, || self.user_of(owner).unwrap_or(0));
+        match command_row(change).dedup {
+            Dedup::Key(owner) => header(owner),
+            Dedup::PriorityKey(owner) => {
+                let header = header(owner);
+                Header { owner: !header.owner, ..header }
+            }
+            Dedup::Inherent | Dedup::Standalone => header(Owner::Anonymous),
+        }
     }
 
-    fn user_of(&self, change: &Change) -> Option<u64> {
-        let token = match change {
-            Change::OpenSession(command) => return Some(command.role().owner(command.user_id)),
-            Change::CloseSession(command) => &command.token_hash,
-            Change::TouchSession(command) => &command.token_hash,
-            Change::AddToCart(command) => &command.token_hash,
-            Change::RemoveFromCart(command) => &command.token_hash,
-            Change::SaveCart(command) => &command.token_hash,
-            Change::ClearCart(command) => &command.token_hash,
-            Change::BeginPurchase(command) => &command.token_hash,
-            Change::ChangePassword(command) => &command.token_hash,
-            Change::CloseAccount(command) => &command.token_hash,
-            Change::BeginOrder(order) => &order.purchase.as_ref()?.token_hash,
-            Change::Checkout(checkout) => &checkout.order.as_ref()?.purchase.as_ref()?.token_hash,
-            Change::ChangeLine(command) => &command.token_hash,
-            Change::SetTracking(command) => &command.token_hash,
-            _ => return None,
+    fn user_of(&self, owner: Owner) -> Option<u64> {
+        let token = match owner {
+            Owner::Anonymous => return None,
+            Owner::User(user) => return Some(user),
+            Owner::Session(token) => token,
         };
         let user = self.sessions.rows.get(&validate::token_hash(token).ok()?)?.user;
         Some(Role::from(user.role).owner(user.id))
@@ -122,19 +120,8 @@ fn table_full() -> Bytes {
     respond(Err(Refusal::new(Code::RateLimited, "too many answers are being remembered: try again later")))
 }
 
-/// Commands that must still work when cart updates, say, have filled the shared table. A purchase's later
-/// steps have no key and need no entry.
 fn has_priority(change: &Change) -> bool {
-    matches!(
-        change,
-        Change::OpenSession(_)
-            | Change::LogIn(_)
-            | Change::ChangePassword(_)
-            | Change::CloseSession(_)
-            | Change::BeginPurchase(_)
-            | Change::BeginOrder(_)
-            | Change::Checkout(_)
-    )
+    matches!(command_row(change).dedup, Dedup::PriorityKey(_))
 }
 
 /// Whether a refusal is the command's final outcome, and is therefore stored.

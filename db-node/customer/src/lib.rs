@@ -1,8 +1,8 @@
 //! The customer database: accounts, sessions, carts, purchases and orders, as a pure state machine.
 //!
 //! [`CustomerDb`] does no I/O and takes its time from the log. It enforces every rule and limit itself,
-//! regardless of the frontends' checks. `tables` holds the data and its indexes; the other modules implement
-//! commands and queries.
+//! regardless of the frontends' checks. `calls` is the table of its commands and queries, `tables` holds the data and
+//! its indexes, and the other modules implement the calls.
 //!
 //! Invariants:
 //!
@@ -21,6 +21,7 @@ mod accounts;
 mod calls;
 mod carts;
 mod checkout;
+mod codec;
 mod commands;
 mod dedup;
 mod keys;
@@ -43,14 +44,4 @@ mod validate;
 #[cfg(test)]
 mod tests;
 
-pub use limits::{
-    ACCOUNTS_MAX, CLOCK_ERROR_MAX, PAGE_LINES_MAX, PURCHASE_KEPT, PURCHASES_MAX, SESSIONS_MAX,
-    SESSIONS_PER_USER_MAX, SWEEP_MAX, TIME_LAG_PROPOSED, TOUCH_DUE_AFTER,
-};
-pub use state::CustomerDb;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::state::PERSONAL_HISTORY;
-}
+pub use state::{CustomerDb, PERSONAL_HISTORY};

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
-    merge_by_key,
+    Changes, CorruptRecord, History, HistoryRows, Malformed, QueryRow, Reads, Record, Sender, StateMachine,
+    Summary, Timestamp, merge_by_key,
 };
-use agora_proto::shop;
+use agora_proto::v1::customer::Query;
+use agora_proto::{CallMessage, shop};
 use bytes::Bytes;
 
+use crate::calls::{command_row, query_row};
+use crate::codec::{Parsed, parse_command};
 use crate::state::CustomerDb;
-use crate::{calls, queries};
 
 impl StateMachine for CustomerDb {
     const RULES: u32 = 3;
-    const REPLAYS_FROM: u32 = 2;
 
     fn system(&self) -> Option<Summary> {
         Some(self.system.summary(&self.answers))
@@ -25,7 +26,15 @@ impl StateMachine for CustomerDb {
     }
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
-        calls::parse_command(command).map(drop)
+        parse_command(command).map(drop)
+    }
+
+    fn command_sender(command: &[u8]) -> Sender {
+        parse_command(command).map_or(Sender::Frontend, |parsed| command_row(&parsed.change).sender)
+    }
+
+    fn query_sender(query: &[u8]) -> Sender {
+        peek_row(query).map_or(Sender::Frontend, |row| row.sender)
     }
 
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
@@ -115,10 +124,17 @@ impl StateMachine for CustomerDb {
     }
 
     fn command_reads_history(&self, command: &[u8]) -> bool {
-        self.reads_history(command)
+        parse_command(command).is_ok_and(|Parsed { once, change, .. }| {
+            command_row(&change).reads == Reads::History
+                || once.is_some() && self.system.dedup_reads_history(&self.answers, command)
+        })
     }
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
-        queries::reads_history(query)
+        peek_row(query).is_some_and(|row| row.reads == Reads::History)
     }
+}
+
+fn peek_row(query: &[u8]) -> Option<QueryRow> {
+    Query::peek(query)?.body.as_ref().map(query_row)
 }

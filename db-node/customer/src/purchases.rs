@@ -35,7 +35,7 @@ impl CustomerDb {
             return self.purchase(id);
         }
         let buyer_id = self.sessions.buyer(&token, now)?;
-        if command.only_go_on {
+        if command.resume_only {
             return Err(Refusal::field("purchase_id", "must be that of a purchase that was begun"));
         }
         self.system.check_disk_space()?;

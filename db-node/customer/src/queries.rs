@@ -2,34 +2,21 @@
 //! whether a session needs a touch.
 
 use agora_machine::{Malformed, Timestamp};
-use agora_proto::v1::customer::{query::Body as Question, response::Body};
+use agora_proto::v1::customer::query::Body as Question;
+use agora_proto::v1::customer::response::Body;
 use bytes::Bytes;
 
-use crate::calls::{no_body, parse_query, respond};
+use crate::calls::query_row;
+use crate::codec::{parse_query, respond};
 use crate::state::CustomerDb;
-
-pub(crate) fn reads_history(query: &[u8]) -> bool {
-    let Ok(question) = parse_query(query) else { return false };
-    matches!(
-        question,
-        Question::ListPurchases(_)
-            | Question::GetPurchase(_)
-            | Question::GetOver(_)
-            | Question::ListSales(_)
-            | Question::MatchKey(_)
-            | Question::GetAnyPurchase(_)
-            | Question::ListOrders(_)
-            | Question::ListSoldLines(_)
-            | Question::HasBought(_)
-            | Question::GetPurchaseDetails(_)
-            | Question::ListEvents(_)
-            | Question::GetSoldLine(_)
-    )
-}
 
 impl CustomerDb {
     pub(crate) fn answer(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        Ok(respond(match parse_query(query)? {
+        let query = parse_query(query)?;
+        if let Err(too_new) = self.system.require(query_row(&query).since) {
+            return Ok(respond(Err(too_new)));
+        }
+        Ok(respond(match query {
             Question::GetCredentials(query) => self.get_credentials(&query),
             Question::GetSession(query) => self.get_session(local_now, &query),
             Question::GetCart(query) => self.get_cart(&query),
@@ -44,7 +31,7 @@ impl CustomerDb {
             Question::MatchKey(key) => self.match_key(&key),
             // The log's own time stands still in an idle group.
             Question::GetSigningKeys(_) => Ok(self.signing_keys(self.clock.now().max(local_now))),
-            Question::GetLastBackup(_) => self.system.require_operations().map(|()| self.last_backup()),
+            Question::GetLastBackup(_) => Ok(self.last_backup()),
             Question::GetAnyPurchase(_) => {
                 let id = self.purchases.any_completed();
                 Ok(Body::PurchaseId(id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()))
@@ -59,7 +46,6 @@ impl CustomerDb {
             Question::GetPurchaseDetails(query) => self.get_purchase_details(&query),
             Question::ListEvents(query) => self.list_events(&query),
             Question::GetSoldLine(query) => self.get_sold_line(&query),
-            _ => return Err(no_body("query")),
         }))
     }
 

@@ -32,14 +32,12 @@ impl CustomerDb {
     }
 
     /// The details of each line of a completed purchase, if they were recorded.
-    #[doc(hidden)]
     pub fn line_details(&self, purchase: &Purchase) -> Vec<Option<LineDetails>> {
         let keys = (0..=u8::MAX).map(|line| LineKey { purchase: PurchaseKey::of(purchase), line });
         keys.zip(&purchase.lines).map(|(key, line)| self.details(key, line)).collect()
     }
 
     /// Whether any line was bought with a SKU, a title or an image.
-    #[doc(hidden)]
     pub fn has_line_details(&self) -> bool {
         self.orders.details.range(.., Order::Ascending).any(|(_, details)| details != DetailsRow::default())
     }

@@ -2,8 +2,8 @@
 
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
-use agora_proto::message;
-use agora_proto::v1::customer::{RetiredKey, RotateSigningKey, SigningKey, SigningKeys, response::Body};
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::{RetiredKey, RotateSigningKey, SigningKey, SigningKeys};
 
 use crate::state::CustomerDb;
 use crate::tables::security::RetiredKeyRow;
@@ -54,10 +54,10 @@ impl CustomerDb {
 
     pub(crate) fn signing_keys(&self, now: Timestamp) -> Body {
         let rows = self.security.retired_keys.get(&()).into_iter().flatten();
-        let retired = rows.filter(|row| row.expires_ms > now.0).map(|row| {
-            message!(RetiredKey { pkcs8: row.pkcs8.clone().into(), retired_at_ms: row.retired_at_ms })
-        });
-        Body::SigningKeys(message!(SigningKeys { current: self.current_key(), retired: retired.collect() }))
+        let retired = rows
+            .filter(|row| row.expires_ms > now.0)
+            .map(|row| RetiredKey { pkcs8: row.pkcs8.clone().into(), retired_at_ms: row.retired_at_ms });
+        Body::SigningKeys(SigningKeys { current: self.current_key(), retired: retired.collect() })
     }
 
     fn current_key(&self) -> Option<SigningKey> {

@@ -4,10 +4,10 @@
 //! A sweep also advances log time in an idle group. Expiry uses the sweep's log time, so a proposer with a
 //! wrong clock only causes an empty sweep.
 
-use agora_machine::Timestamp;
-use agora_machine::internal::IDENTITY;
+use agora_machine::{IDENTITY, Timestamp};
 use agora_proto::limits::ANSWER_KEPT;
-use agora_proto::v1::customer::{Command, Done, Sweep, command, response::Body};
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::{Command, Done, Sweep, command};
 use bytes::Bytes;
 use prost::Message;
 

@@ -7,46 +7,33 @@
 //! Three crates below it keep the protocols apart: `agora-group-raft`, `agora-group-sequencer`, and
 //! `agora-group-replica`, on which both run.
 
-mod compat;
 mod member;
 #[cfg(test)]
 mod simulation;
 
-#[doc(inline)]
-#[allow(clippy::disallowed_types)]
-pub use agora_group_replica::{
-    compat::{GroupStatus, MovedMember, Protocol},
-    diagnostics::{Diagnostics, Era},
-    handle::{Answer, Command, Failure, GroupHandle, Query},
-    machine::{FrozenState, MachineKind},
-    machine_version::Unapplied,
-    membership::{AnotherPlace, Members, RaftMember},
-    peer::{PeerOptions, Timing},
-    recovery::Seed,
-    replica::history::{catch_history_failure, temporary_history},
-    replica::{Replica, ReplicaError},
-    reporter::Reporter,
-    runtime::wall_clock_ms,
-};
-pub use compat::{RecoveryError, broadcast, raft};
+pub use agora_broadcast::Bounds;
+pub use agora_group_raft::Roster;
 #[cfg(fuzzing)]
-pub use {
-    agora_group_raft::internal::fuzz_raft, agora_group_replica::peer::fuzz::fuzz_framing,
-    agora_group_sequencer::internal::fuzz_broadcast,
+pub use agora_group_raft::fuzz_raft;
+pub use agora_group_replica::alarms::{Alarms, Remedy};
+pub use agora_group_replica::diagnostics::{Diagnostics, Era};
+pub use agora_group_replica::handle::{Answer, Command, Failure, GroupHandle, Query, StoreStep};
+pub use agora_group_replica::lists::{List, check_lists};
+pub use agora_group_replica::machine::{FrozenState, MachineKind};
+pub use agora_group_replica::membership::{
+    Action, AnotherPlace, Changed, MemberOptions, Members, MembershipChange, Peers, RaftMember,
 };
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use agora_broadcast::Bounds;
-    pub use agora_group_replica::alarms::{Alarms, Remedy};
-    pub use agora_group_replica::handle::StoreStep;
-    pub use agora_group_replica::lists::{List, check_lists};
-    pub use agora_group_replica::membership::{Changed, MemberOptions, MembershipChange, Peers};
-    pub use agora_group_replica::runtime::spawn;
-    pub use agora_group_replica::snapshot::needed_bytes;
-    pub use agora_group_replica::status::{GroupStatus, Protocol};
-    pub use agora_group_sequencer::internal::{BroadcastSettings, LinkFaults};
-
-    pub use crate::member::{Replication, Running};
-}
+#[cfg(fuzzing)]
+pub use agora_group_replica::peer::fuzz::fuzz_framing;
+pub use agora_group_replica::peer::{PeerOptions, Timing};
+pub use agora_group_replica::recovery::Seed;
+pub use agora_group_replica::replica::history::{catch_history_failure, temporary_history};
+pub use agora_group_replica::replica::{Replica, ReplicaError};
+pub use agora_group_replica::reporter::Reporter;
+pub use agora_group_replica::runtime::{spawn, wall_clock_ms};
+pub use agora_group_replica::snapshot::needed_bytes;
+pub use agora_group_replica::status::{GroupStatus, Protocol};
+#[cfg(fuzzing)]
+pub use agora_group_sequencer::fuzz_broadcast;
+pub use agora_group_sequencer::{BroadcastSettings, LinkFaults};
+pub use member::{Replication, Running};

@@ -1,12 +1,12 @@
 //! Starts, stops and bootstraps the members of a group, so that the caller names its protocol only once.
 
-use agora_group_raft::internal as raft;
+use agora_group_raft as raft;
 use agora_group_replica::handle::GroupHandle;
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::membership::{MemberOptions, Peers};
 use agora_group_replica::peer::PeerService;
 use agora_group_replica::recovery::{RecoveryError, Seed};
-use agora_group_sequencer::internal::{self as sequencer, BroadcastSettings};
+use agora_group_sequencer::{self as sequencer, BroadcastSettings};
 use agora_storage::Directory;
 use futures::future::BoxFuture;
 
@@ -120,7 +120,7 @@ impl Running {
     /// Does nothing unless this member is a Raft leader.
     pub async fn transfer_leadership(&self) {
         if let Running::Raft(running) = self {
-            running.hand_over().await;
+            running.transfer_leadership().await;
         }
     }
 

@@ -67,7 +67,7 @@ fn background_saves_fall_on_batch_boundaries() {
 #[test]
 fn an_install_replaces_the_state_durably() {
     let root = tempfile::tempdir().unwrap();
-    let mut other = <Counters>::default();
+    let mut other = Counters::default();
     for at in 0..5000 {
         other.apply(Timestamp(at), &add(&format!("n{at}"), at));
     }
@@ -162,7 +162,7 @@ fn a_failed_installation_leaves_the_old_state() {
         let replica = open(root.path());
         replica.apply(&[(Timestamp(1), add("old", 1))], b"p1".to_vec()).unwrap();
         let foreign = Record { key: vec![77].into(), value: vec![1].into() };
-        let good: Vec<_> = <Counters>::default().records().collect();
+        let good: Vec<_> = Counters::default().records().collect();
         assert!(replica.install(good.iter().cloned().chain([foreign]), b"p2".to_vec()).is_err());
         let cut_off = good.into_iter().map(Ok).chain([Err("cut off")]);
         assert!(replica.try_install(cut_off, b"p2".to_vec()).is_err());

@@ -17,8 +17,8 @@ use crate::record::{Description, Entry, Standing};
 pub enum Answer {
     #[default]
     Silent,
-    /// Its build does not know the question, so its group has no record.
-    Older,
+    /// Another payment service in the ledger's place, which has no identity.
+    External,
     Described(Box<Description>),
 }
 
@@ -141,7 +141,7 @@ impl Choice {
         let is_joining = |it: &Answer| matches!(it, Answer::Described(it) if it.group.members.is_empty());
         let listed = nodes.iter().filter(|(other, answer)| *other == store && !is_joining(answer)).count();
         let (mut identity, members, serves, is_stray) = match answer {
-            Answer::Older => (Identity::default(), listed, true, false),
+            Answer::External => (Identity::default(), listed, true, false),
             Answer::Described(it) if it.group.store == store => (
                 it.identity(),
                 it.group.members.len(),
@@ -269,7 +269,7 @@ impl Shop {
         let has_two_stores = Store::ALL.into_iter().filter(|store| is_served(*store)).count() >= 2;
         if shop != self.id && !may_join {
             Some(if_outvoted(Reason::OtherShop(store), has_two_stores || voice.is_stray))
-        } else if *answer == Answer::Older || may_join && serves {
+        } else if *answer == Answer::External || may_join && serves {
             None
         } else if is_other_group && generation > known.generation {
             // A recovery takes effect with its first quorum.

@@ -27,7 +27,7 @@ impl Candidates<'_> {
     }
 
     /// Whether its partner's data shows that the store has had another group than this one.
-    pub fn is_emptied(&self, report: &Report) -> bool {
+    pub(crate) fn is_emptied(&self, report: &Report) -> bool {
         let (store, is_new) = (report.group.store, report.group.is_new);
         let Some(partner) = self.of(store.partner()) else { return false };
         let is_missed = partner.refers_to.contains(&store) && (is_new || report.is_empty);
@@ -53,7 +53,7 @@ impl Candidates<'_> {
     }
 
     /// The record of two databases that have none.
-    pub fn first_record(&self) -> Option<Record> {
+    pub(crate) fn first_record(&self) -> Option<Record> {
         let entry = |store| {
             let report = self.of(store).filter(|it| it.record.is_none())?;
             (store == self.own.group.store || !self.is_emptied(report))
@@ -64,7 +64,7 @@ impl Candidates<'_> {
     }
 
     /// Enters the first ledger that answers, unless that lacks payments.
-    pub fn admit_ledger(&self, record: &mut Record) {
+    pub(crate) fn admit_ledger(&self, record: &mut Record) {
         let may_admit = match self.own.group.store {
             Store::Customer => record.names(&self.own.group) && !self.own.is_outdated,
             store => store == Store::Ledger,

@@ -36,7 +36,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn can_record(&self) -> bool {
+    pub(crate) fn can_record(&self) -> bool {
         self.cluster_version >= RECORD_VERSION
     }
 

@@ -13,9 +13,6 @@
 //! | `gossip` | what nodes tell each other, and whose word counts |
 //! | `record` | what each store commits about the shop |
 //! | `group` | stores, groups and their ids |
-//!
-//! This crate is for Agora's own crates. It is no API, and may change in any release.
-#![doc(hidden)]
 #![allow(missing_docs)]
 
 pub mod advice;
@@ -25,6 +22,7 @@ mod gossip;
 mod group;
 pub mod node;
 mod record;
+pub mod wire;
 
 pub use gossip::{FIRST_VERSION, Gossip, RECORD_VERSION, Report};
 pub use group::{ClusterId, Generation, Group, Identity, SHRUNK_MEMBERS_MIN, ShopId, Store};

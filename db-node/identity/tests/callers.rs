@@ -1,4 +1,4 @@
-//! A caller's verdicts on nodes that the simulation lacks: older builds, growing groups, and odd cluster files.
+//! A caller's verdicts on nodes that the simulation lacks: another payment service, growing groups, and odd cluster files.
 
 use std::num::NonZeroU64;
 
@@ -16,7 +16,7 @@ fn nodes(words: &str) -> Vec<(Store, Answer)> {
 fn answer(store: Store, letter: char) -> Answer {
     let (standing, shop, generation, cluster_id, members) = match letter {
         '-' => return Answer::Silent,
-        'o' => return Answer::Older,
+        'o' => return Answer::External,
         // The real shop: serving, without a quorum, before it had an id, before it grew, and recovered.
         'A' => (Standing::Serving, 1, 0, 10, 3),
         'a' => (Standing::Starting, 1, 0, 10, 3),
@@ -118,16 +118,7 @@ fn a_file_that_lists_removed_or_joining_nodes_stops_nothing() {
 
 #[test]
 fn every_node_serves_while_a_shop_adopts_its_identity() {
-    let steps = [
-        "ooo ooo o",
-        "0oo o0o o",
-        "000 000 o",
-        "A00 000 o",
-        "AAA 0oo o",
-        "000 000 0",
-        "AAA AAA 0",
-        "AAA AAA A",
-    ];
+    let steps = ["000 000 o", "A00 000 o", "AAA 000 o", "000 000 0", "AAA AAA 0", "AAA AAA A"];
     assert_verdicts(&steps.map(|words| (words, "+++ +++ +")));
 }
 

@@ -78,7 +78,6 @@ impl Entry {
 
 /// The decision on a refund id. The order of the fields is part of the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RefundEntry {
     /// The caller's id for this refund.
     pub refund_id: String,
@@ -92,7 +91,6 @@ pub struct RefundEntry {
 
 /// Anything that the ledger has decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Posting {
     /// A payment, or a void.
     Transaction(Entry),

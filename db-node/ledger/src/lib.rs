@@ -8,10 +8,11 @@
 //! - nothing here depends on more of a card number than its last four digits;
 //! - nothing expires, so clock changes can't affect a stored decision.
 
-pub mod call;
+mod calls;
 mod entry;
 mod machine;
 mod refunds;
+pub mod requests;
 pub mod snapshot;
 mod state;
 #[cfg(test)]
@@ -21,11 +22,3 @@ mod totals;
 pub use entry::{Entry, Posting, RefundEntry, State};
 pub use state::{Ledger, Loader};
 pub use totals::{Total, Totals};
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    /// The financial service's route for a [snapshot](crate::snapshot). It answers 503 with `Retry-After` while too
-    /// many snapshots are in flight, or without a quorum.
-    pub const SNAPSHOT_PATH: &str = "/ledger/snapshot";
-}

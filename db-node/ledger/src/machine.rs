@@ -3,24 +3,22 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, System,
-    Timestamp, encode,
+    Changes, CorruptRecord, History, HistoryRows, Malformed, OnFullDisk, QueryRow, Reads, Record, Sender,
+    StateMachine, Summary, System, Timestamp, encode,
 };
 use agora_proto::common::{Code, Refusal};
-use agora_proto::internal::CallMessage;
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Empty, Query, Response, command, query};
-use agora_proto::shop;
+use agora_proto::{CallMessage, shop};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::call::parse_command;
+use crate::calls::{command_row, query_row};
 use crate::refunds::{self, REFUND_TOTAL, REFUNDS};
+use crate::requests::parse_command;
 use crate::state::{BOOKS, Ledger, TRANSACTIONS};
 
 impl StateMachine for Ledger {
-    const RULES: u32 = 1;
-
     fn system(&self) -> Option<Summary> {
         Some(self.system.summary_without_answers())
     }
@@ -33,35 +31,27 @@ impl StateMachine for Ledger {
         parse_command(command).map(drop)
     }
 
+    fn command_sender(command: &[u8]) -> Sender {
+        parse_command(command).map_or(Sender::Operator, |command| command_row(&command).sender)
+    }
+
+    fn query_sender(query: &[u8]) -> Sender {
+        peek_row(query).map_or(Sender::Operator, |row| row.sender)
+    }
+
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
-        let done = Body::Done(Empty::default());
         if self.system.apply(now, command, || 0) {
-            return self.system.response(command).unwrap_or_else(|| respond(Ok(done)));
+            return self.system.response(command).unwrap_or_else(|| respond(Ok(Body::Done(Empty {}))));
         }
-        respond(match parse_command(command) {
-            Ok(command::Body::Authorize(authorize)) => {
-                let card = authorize.card_fingerprint.to_be_bytes();
-                self.authorize(authorize.charge.unwrap_or_default(), card).map(Body::AuthorizationId)
-            }
-            Ok(command::Body::Void(id)) => {
-                Ok(if self.void(id) { done } else { Body::NotVoided(Empty::default()) })
-            }
-            Ok(command::Body::Refund(refund)) => self.refund(refund).map(Body::Refunded),
-            Ok(command::Body::Import(import)) => self.import(&import.charges).map(Body::Imported),
-            _ => Err(Refusal::new(Code::MalformedRequest, "not a command of this version")),
-        })
+        let unknown = |_| Refusal::new(Code::MalformedRequest, "not a command of this version");
+        respond(parse_command(command).map_err(unknown).and_then(|command| self.execute(command)))
     }
 
     fn query(&self, _: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
         let query = Query::decode_call(query).map_err(|error| Malformed(format!("no query: {error}")))?;
-        Ok(respond(match query.body {
-            Some(query::Body::GetTotals(_)) => Ok(Body::Totals(encode(&self.books().totals))),
-            Some(query::Body::GetRefundTotal(_)) => Ok(Body::Totals(encode(&self.refunds.total()))),
-            Some(query::Body::VerifyWitness(id)) => {
-                self.verify_witness(&id).map(|()| Body::Done(Empty::default()))
-            }
-            _ => return Err(Malformed("a query without a body, or of a later version".into())),
-        }))
+        let query =
+            query.body.ok_or_else(|| Malformed("a query without a body, or of a later version".into()))?;
+        Ok(respond(self.answer(query)))
     }
 
     fn maintenance(&self, _: Timestamp) -> Option<Bytes> {
@@ -116,16 +106,47 @@ impl StateMachine for Ledger {
         vec![self.transactions.rows(), self.refunds.decisions.rows(), self.refunds.by_transaction.rows()]
     }
 
-    fn command_reads_history(&self, _: &[u8]) -> bool {
-        true
+    fn command_reads_history(&self, command: &[u8]) -> bool {
+        parse_command(command).is_ok_and(|command| command_row(&command).reads == Reads::History)
     }
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
-        matches!(
-            Query::decode_call(query).ok().and_then(|query| query.body),
-            Some(query::Body::VerifyWitness(_))
-        )
+        peek_row(query).is_some_and(|row| row.reads == Reads::History)
     }
+}
+
+impl Ledger {
+    fn execute(&mut self, command: command::Body) -> Result<Body, Refusal> {
+        let row = command_row(&command);
+        self.system.require(row.since)?;
+        if row.on_full_disk == OnFullDisk::Refused {
+            self.system.check_disk_space()?;
+        }
+        match command {
+            command::Body::Authorize(authorize) => {
+                let card = authorize.card_fingerprint.to_be_bytes();
+                self.authorize(authorize.charge.unwrap_or_default(), card).map(Body::AuthorizationId)
+            }
+            command::Body::Void(id) => {
+                Ok(if self.void(id) { Body::Done(Empty {}) } else { Body::NotVoided(Empty {}) })
+            }
+            command::Body::Refund(refund) => self.refund(refund).map(Body::Refunded),
+            command::Body::Import(import) => self.import(&import.charges).map(Body::Imported),
+        }
+    }
+
+    fn answer(&self, query: query::Body) -> Result<Body, Refusal> {
+        self.system.require(query_row(&query).since)?;
+        match query {
+            query::Body::GetTotals(_) => Ok(Body::Totals(encode(&self.books().totals))),
+            query::Body::GetRefundTotal(_) => Ok(Body::Totals(encode(&self.refunds.total()))),
+            query::Body::VerifyWitness(id) => self.verify_witness(&id).map(|()| Body::Done(Empty {})),
+        }
+    }
+}
+
+fn peek_row(query: &[u8]) -> Option<QueryRow> {
+    Query::peek(query)?.body.as_ref().map(query_row)
 }
 
 fn respond(outcome: Result<Body, Refusal>) -> Bytes {

@@ -113,7 +113,6 @@ impl Ledger {
 
     /// Returns whether the money was paid back, now or earlier. Like a void, it goes on when the disks are nearly full.
     pub(crate) fn refund(&mut self, refund: Refund) -> Result<bool, Refusal> {
-        self.system.require_orders()?;
         let Refund { transaction_id, refund_id, amount_cents, retry_declined, .. } = refund;
         if let Some((first_transaction, first_cents, refunded)) = self.refunds.decisions.get(&refund_id) {
             if (&first_transaction, first_cents) != (&transaction_id, amount_cents) {
@@ -157,7 +156,6 @@ impl Ledger {
     }
 
     pub(crate) fn import(&mut self, charges: &[Charge]) -> Result<Imported, Refusal> {
-        self.system.check_disk_space()?;
         let mut imported = Imported::default();
         for entry in charges.iter().map(decided) {
             match self.get(&entry.transaction_id) {

@@ -33,17 +33,17 @@ fn ask(ledger: &Ledger, query: Query) -> Result<Body, Code> {
 }
 
 fn authorize(ledger: &mut Ledger, id: &str, cents: u64, decision: &str) -> Result<String, Code> {
-    let command = call::authorize(call::charge(id.into(), cents, decision.into()), CARD);
+    let command = requests::authorize(requests::charge(id.into(), cents, decision.into()), CARD);
     let Body::AuthorizationId(id) = apply(ledger, command)? else { panic!("no decision") };
     Ok(id)
 }
 
 fn void(ledger: &mut Ledger, id: &str) {
-    apply(ledger, call::void(id.into())).unwrap();
+    apply(ledger, requests::void(id.into())).unwrap();
 }
 
 fn totals(ledger: &Ledger) -> Totals {
-    let Ok(Body::Totals(totals)) = ask(ledger, call::get_totals()) else { panic!("no totals") };
+    let Ok(Body::Totals(totals)) = ask(ledger, requests::get_totals()) else { panic!("no totals") };
     agora_machine::decode(&totals).unwrap()
 }
 
@@ -74,7 +74,7 @@ fn another_payment_under_the_same_id_is_refused() {
     let ledger = &mut Ledger::default();
     authorize(ledger, "t", 5, "a").unwrap();
     assert_eq!(authorize(ledger, "t", 6, "a"), Err(Code::IdempotencyKeyReused));
-    let other_card = call::authorize(call::charge("t".into(), 5, "a".into()), [9; 4]);
+    let other_card = requests::authorize(requests::charge("t".into(), 5, "a".into()), [9; 4]);
     assert_eq!(apply(ledger, other_card), Err(Code::IdempotencyKeyReused));
     assert_eq!(totals(ledger).approved, Total { count: 1, cents: 5 });
 }
@@ -103,9 +103,11 @@ fn an_import_adds_only_what_is_missing() {
     let ledger = &mut Ledger::default();
     authorize(ledger, "known", 5, "a").unwrap();
     void(ledger, "voided");
-    let charges = ["known", "voided", "lost"].map(|id| call::charge(id.into(), 5, "a".into()));
+    let charges = ["known", "voided", "lost"].map(|id| requests::charge(id.into(), 5, "a".into()));
     for added in [1, 0] {
-        let Ok(Body::Imported(imported)) = apply(ledger, call::import(charges.to_vec())) else { panic!() };
+        let Ok(Body::Imported(imported)) = apply(ledger, requests::import(charges.to_vec())) else {
+            panic!()
+        };
         assert_eq!((imported.added, imported.conflicting), (added, 1));
     }
     assert_eq!(authorize(ledger, "lost", 5, "").unwrap(), "a");
@@ -114,7 +116,7 @@ fn an_import_adds_only_what_is_missing() {
 
 #[test]
 fn only_an_approval_or_inherited_data_satisfies_a_witness() {
-    let verified = |ledger: &Ledger, id: &str| ask(ledger, call::verify_witness(id.into())).is_ok();
+    let verified = |ledger: &Ledger, id: &str| ask(ledger, requests::verify_witness(id.into())).is_ok();
     let ledger = &mut Ledger::default();
     authorize(ledger, "approved", 5, "a").unwrap();
     authorize(ledger, "declined", 5, "").unwrap();
@@ -140,13 +142,13 @@ fn full_disks_refuse_only_new_payments() {
 
 #[test]
 fn a_command_beyond_the_bounds_is_malformed() {
-    let charge = |id: &str, decision: &str| call::charge(id.into(), 1, decision.into());
+    let charge = |id: &str, decision: &str| requests::charge(id.into(), 1, decision.into());
     for command in [
         Command::default(),
-        call::void(String::new()),
-        call::authorize(charge(&"t".repeat(513), "a"), CARD),
-        call::import(vec![charge("declined", "")]),
-        call::import(vec![charge("t", "a"); call::IMPORTED_MAX + 1]),
+        requests::void(String::new()),
+        requests::authorize(charge(&"t".repeat(513), "a"), CARD),
+        requests::import(vec![charge("declined", "")]),
+        requests::import(vec![charge("t", "a"); requests::IMPORTED_MAX + 1]),
     ] {
         assert!(Ledger::check(&command.encode_to_vec()).is_err());
         assert_eq!(apply(&mut Ledger::default(), command), Err(Code::MalformedRequest));

@@ -6,7 +6,6 @@ use crate::entry::{Entry, State};
 
 /// A count of transactions, and their sum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Total {
     /// How many.
     pub count: u64,
@@ -16,7 +15,6 @@ pub struct Total {
 
 /// Invariant: `approved` = `charged` + `voided`. The order of the fields is part of the stored format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// Payments that were approved.
     pub approved: Total,

@@ -96,15 +96,6 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         values.into_iter().map(|value| value?.as_ref()).collect()
     }
 
-    /// Prefetches the reference counts that a copy-on-write update of these keys will read.
-    pub fn prefetch_for_changes(&self, keys: impl Iterator<Item = K>) {
-        for (block, leaf, _) in keys.map(path) {
-            if let Some(leaves) = self.blocks.get(&block) {
-                std::hint::black_box((leaves.is_shared(), leaves.get(leaf).map(Node::is_shared)));
-            }
-        }
-    }
-
     /// A mutable reference to the value of a key.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (block, leaf, slot) = path(*key);
@@ -225,10 +216,6 @@ impl<T: Clone> Node<T> {
 
     fn len(&self) -> usize {
         self.occupied.count_ones() as usize
-    }
-
-    fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.children) > 1
     }
 
     fn resize(&mut self, capacity: usize) {

@@ -9,10 +9,10 @@
 //! writes. What grows with time lives in [`HistoryTable`]s, which read through an interface to a store.
 
 mod changes;
+mod declaration;
 mod dedup;
 mod dense_map;
 mod dense_table;
-mod hash_parts;
 mod history;
 mod prefetch;
 mod record;
@@ -22,27 +22,22 @@ mod table;
 mod time;
 
 pub use changes::{Change, Changes, WriteChange};
-pub use dedup::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader, Remembered};
+pub use declaration::{CommandRow, OnFullDisk, QueryRow, Reads, Sender};
+pub use dedup::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader};
 pub use dense_map::{DenseMap, Serial};
 pub use dense_table::{Amendable, DenseTable};
-pub use hash_parts::{HashParts, Partitioned};
 pub use history::{
     History, HistoryQueue, HistoryRows, HistoryStore, HistoryTable, HistoryView, MemoryHistory, Order,
 };
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode, merge_by_key};
 pub use state_machine::{Malformed, StateMachine};
+pub use system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, REPAIRS};
+pub use system::repair::{GRANT_LASTS, repair_command};
+pub use system::shop::shop_command;
 pub use system::{
-    CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, Lookup, MemberReport, Summary, System,
-    raise_id_floor, report_command,
+    CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, Lookup, Summary, System, raise_id_floor,
+    report_command,
 };
 pub use table::Table;
 pub use time::Timestamp;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, REPAIRS};
-    pub use crate::system::repair::{GRANT_LASTS, repair_command};
-    pub use crate::system::shop::shop_command;
-}

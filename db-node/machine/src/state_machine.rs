@@ -6,6 +6,7 @@ use agora_proto::shop;
 use bytes::Bytes;
 
 use crate::changes::Changes;
+use crate::declaration::Sender;
 use crate::history::{History, HistoryRows};
 use crate::record::{CorruptRecord, Record};
 use crate::system::Summary;
@@ -20,13 +21,9 @@ pub struct Malformed(pub String);
 /// responses on every node. `Clone` takes a consistent snapshot, and is cheap because the tables share
 /// structure.
 pub trait StateMachine: Clone + Default + Send + Sync + 'static {
-    /// The state-machine version. Nodes that differ in it refuse each other, so raising it takes a full stop.
-    /// A change in how commands are applied raises [`CLUSTER_VERSION`](crate::CLUSTER_VERSION) instead, which
-    /// allows a rolling upgrade.
-    const RULES: u32;
-
-    /// The lowest `RULES` whose logs this machine replays exactly as their writers would have.
-    const REPLAYS_FROM: u32 = Self::RULES;
+    /// A constant that the last release expects in a peer's handshake and in its own WAL, as `rules`. Nothing depends on
+    /// it here: a change in how commands are applied raises [`CLUSTER_VERSION`](crate::CLUSTER_VERSION).
+    const RULES: u32 = 1;
 
     /// The machine's system tables, if it has any.
     fn system(&self) -> Option<Summary> {
@@ -34,7 +31,6 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     }
 
     /// What those tables say about the group's shop.
-    #[doc(hidden)]
     fn shop(&self) -> Option<&Arc<shop::State>> {
         None
     }
@@ -50,6 +46,16 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// The bytes are not a command.
     fn check(command: &[u8]) -> Result<(), Malformed>;
 
+    /// Who may send a command. Any answer will do for bytes that [`StateMachine::check`] refuses.
+    fn command_sender(_command: &[u8]) -> Sender {
+        Sender::Operator
+    }
+
+    /// The same for a query.
+    fn query_sender(_query: &[u8]) -> Sender {
+        Sender::Operator
+    }
+
     /// Applies a command. One that is invalid or cannot be decoded, such as a later version's, changes
     /// nothing and gets a refusal as its response.
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes;
@@ -61,7 +67,6 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     }
 
     /// The subjects of the last command or batch that a caller may be waiting for. They are no part of the state.
-    #[doc(hidden)]
     fn news(&self) -> &[u64] {
         &[]
     }
@@ -135,7 +140,6 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     }
 
     /// Whether a query would wait for an index that is still being built. A node refuses it, so that another answers.
-    #[doc(hidden)]
     fn is_premature(&self, _query: &[u8]) -> bool {
         false
     }

@@ -3,7 +3,6 @@
 use agora_machine::{Changes, CorruptRecord, Record, Table, TableId};
 use agora_proto::common::Refusal;
 use agora_proto::keyword::{are_same, folded};
-use agora_proto::message;
 use agora_proto::v1::product::{Category, CategoryPage};
 use imbl::OrdSet;
 
@@ -49,7 +48,11 @@ impl CategoryNames {
     }
 
     /// The row to write, if any, when a seller lists an item under a name. An existing name stays.
-    pub fn check_name(&self, category: u32, new: CategoryName) -> Result<Option<CategoryName>, Refusal> {
+    pub(crate) fn check_name(
+        &self,
+        category: u32,
+        new: CategoryName,
+    ) -> Result<Option<CategoryName>, Refusal> {
         validate::category_name(&new.name)?;
         match self.rows.get(&category) {
             None if self.rows.len() >= CATEGORY_NAMES_MAX => Err(validate::full("category names")),
@@ -65,7 +68,11 @@ impl CategoryNames {
     }
 
     /// The same for an edit, by which the seller who named a category renames it.
-    pub fn check_rename(&self, category: u32, new: CategoryName) -> Result<Option<CategoryName>, Refusal> {
+    pub(crate) fn check_rename(
+        &self,
+        category: u32,
+        new: CategoryName,
+    ) -> Result<Option<CategoryName>, Refusal> {
         if self.rows.get(&category).is_some_and(|old| old.named_by == new.named_by) {
             validate::category_name(&new.name).map(|()| Some(new))
         } else {
@@ -87,11 +94,10 @@ impl CategoryNames {
         let mut rows =
             self.rows.range(after.unwrap_or(0)..).filter(|(category, _)| after != Some(**category));
         let page = rows.by_ref().take(limit);
-        let categories: Vec<_> = page
-            .map(|(category, row)| message!(Category { category: *category, name: row.name.clone() }))
-            .collect();
+        let categories: Vec<_> =
+            page.map(|(category, row)| Category { category: *category, name: row.name.clone() }).collect();
         let next = rows.next().and(categories.last()).map(|last| last.category);
-        Ok(message!(CategoryPage { categories, next }))
+        Ok(CategoryPage { categories, next })
     }
 
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {

@@ -1,8 +1,8 @@
 //! Sellers' commands that set details or name a category.
 
 use agora_proto::common::Refusal;
-use agora_proto::message;
-use agora_proto::v1::product::{self as proto, response::Body};
+use agora_proto::v1::product as proto;
+use agora_proto::v1::product::response::Body;
 
 use crate::rows::details::{CategoryName, Details, View};
 use crate::rows::item::{Item, ItemKey};
@@ -51,11 +51,11 @@ impl ProductDb {
     }
 
     pub(crate) fn with_details(&self, key: ItemKey, item: &Item, view: View) -> proto::DescribedItem {
-        message!(proto::DescribedItem {
+        proto::DescribedItem {
             item: Some(item.to_proto(key)),
             details: self.details.get(key).map(|details| details.to_proto(view)),
             category_name: self.category_names.name(key.category).into(),
-        })
+        }
     }
 }
 

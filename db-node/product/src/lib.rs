@@ -2,6 +2,7 @@
 //!
 //! [`ProductDb`] is a function of its commands and their log time. It does no I/O and reads no clock.
 //!
+//! - `calls`: the table of commands and queries
 //! - `machine`: dispatch and deduplication; `request` and `validate`: decoding and field limits
 //! - `items`, `describe`, `feedback`, `stock`, `sweep`: commands; `listing`, `scan`: queries
 //! - `search`, `duplicates`, `by_seller`: indexes
@@ -20,6 +21,7 @@
 mod audit;
 pub mod bounds;
 mod by_seller;
+mod calls;
 mod categories;
 mod describe;
 mod details;

@@ -3,7 +3,6 @@
 use agora_machine::Order;
 use agora_proto::common::{ItemId, Refusal};
 use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
-use agora_proto::message;
 use agora_proto::v1::product::{self as proto, PriceCursor, Sort, sorted_search};
 use prost::Message;
 
@@ -25,7 +24,7 @@ pub struct Found {
 
 impl Found {
     /// In request order.
-    pub fn of_ids(ids: &[ItemId]) -> Result<Self, Refusal> {
+    pub(crate) fn of_ids(ids: &[ItemId]) -> Result<Self, Refusal> {
         if ids.len() > PAGE_ITEMS_MAX as usize {
             return Err(Refusal::field("ids", format!("at most {PAGE_ITEMS_MAX} items, not {}", ids.len())));
         }
@@ -78,8 +77,8 @@ impl ProductDb {
         let Some(order) = order else { return self.search_text(text) };
         let after = query.after.map(|after| PriceKey::new(after.price_cents, after.created));
         let (keys, next) = self.corpus().find_by_price(&text_query(text)?, order, after);
-        let next_price = next
-            .map(|next| message!(PriceCursor { price_cents: next.price_cents(), created: next.created() }));
+        let next_price =
+            next.map(|next| PriceCursor { price_cents: next.price_cents(), created: next.created() });
         Ok(Found { keys, next_price, ..Found::default() })
     }
 
@@ -129,7 +128,7 @@ impl ProductDb {
             (bytes, last) = (bytes + item.encoded_len(), Some(key.into()));
             items.push(item);
         }
-        message!(proto::DescribedItemPage { items, next_item })
+        proto::DescribedItemPage { items, next_item, ..Default::default() }
     }
 
     pub(crate) fn page(&self, Found { keys, next_search, next_item, .. }: Found) -> proto::ItemPage {
@@ -140,7 +139,7 @@ impl ProductDb {
     pub(crate) fn page_with_details(&self, found: Found, view: View) -> proto::DescribedItemPage {
         let Found { keys, next_search, next_item, next_price } = found;
         let items = self.offered_rows(&keys).map(|(key, item)| self.with_details(key, item, view)).collect();
-        message!(proto::DescribedItemPage { items, next_search, next_item, next_price })
+        proto::DescribedItemPage { items, next_search, next_item, next_price }
     }
 
     fn offered_rows<'a>(&'a self, keys: &'a [ItemKey]) -> impl Iterator<Item = (ItemKey, &'a Item)> {

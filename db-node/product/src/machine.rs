@@ -5,19 +5,20 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Call, Changes, CorruptRecord, History, HistoryRows, Lookup, Malformed, Record, StateMachine, Summary,
-    System, Timestamp, merge_by_key,
+    Call, Changes, CorruptRecord, History, HistoryRows, Lookup, Malformed, OnFullDisk, QueryRow, Reads,
+    Record, Sender, StateMachine, Summary, System, Timestamp, merge_by_key,
 };
 use agora_proto::common::{Code, Refusal};
-use agora_proto::message;
-use agora_proto::shop;
-use agora_proto::v1::product::{Done, Items, ReservationState, Response, query, response::Body};
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::{Command, Done, Items, Query, ReservationState, Response, query};
+use agora_proto::{CallMessage, shop};
 use bytes::Bytes;
 use prost::Message;
 
 use crate::bounds::FORGET_ALONG;
+use crate::calls::{Dedup, command_row, query_row};
 use crate::listing::{Found, needs_text_index};
-use crate::request::{self, Identity, Request};
+use crate::request::{self, Identity, Parsed, Request};
 use crate::rows::details::View;
 use crate::rows::item::ItemKey;
 use crate::rows::reservation::PurchaseId;
@@ -26,12 +27,11 @@ use crate::sweep::ANSWER_KEPT_MS;
 use crate::validate;
 
 /// The checksum covers the wire form of the searchable items among this many latest registrations. That is
-/// redundant, but released builds include it, and replicas must agree during a rolling upgrade.
+/// redundant, but the last release includes it, and replicas must agree during a rolling upgrade.
 const CHECKSUMMED_NEWEST: u64 = 1 << 16;
 
 impl StateMachine for ProductDb {
     const RULES: u32 = 3;
-    const REPLAYS_FROM: u32 = 2;
 
     fn system(&self) -> Option<Summary> {
         Some(self.system.summary(&self.answers))
@@ -45,29 +45,40 @@ impl StateMachine for ProductDb {
         request::command(command).map(|_| ())
     }
 
+    fn command_sender(command: &[u8]) -> Sender {
+        Command::peek(command)
+            .and_then(|it| it.body)
+            .map_or(Sender::Frontend, |body| command_row(&body).sender)
+    }
+
+    fn query_sender(query: &[u8]) -> Sender {
+        peek_row(query).map_or(Sender::Frontend, |row| row.sender)
+    }
+
     fn apply(&mut self, now: Timestamp, command: &[u8]) -> Bytes {
         let highest_number = || self.categories.iter().map(|(_, last)| *last).max().unwrap_or(0);
         if self.system.apply(now, command, highest_number) {
             return self.system.response(command).unwrap_or_else(|| encode(Body::Done(Done {})));
         }
         let now = self.system.uptime(now);
-        let (identity, request) = match request::command(command) {
+        let Parsed { identity, row, request } = match request::command(command) {
             Ok(command) => command,
             Err(Malformed(why)) => return refused(Refusal::new(Code::MalformedRequest, why)),
         };
-        // Before deduplication: an older build cannot parse newer commands, and so records nothing.
-        if let Err(refusal) = self.system.require(request.version()) {
+        // Before deduplication: the build that logged this may not have known the command, and recorded nothing.
+        if let Err(refusal) = self.system.require(row.since) {
             return refused(refusal);
         }
         let Some(Identity { key, fingerprint }) = identity else {
-            return self.execute(now, &request).unwrap_or_else(refused);
+            return self.execute(now, row.on_full_disk, &request).unwrap_or_else(refused);
         };
-        let header = System::header(command, || request.owner());
-        self.execute_once(now, &Call { key, fingerprint, header }, &request)
+        let (Dedup::Key(owner) | Dedup::Inherent(owner)) = row.dedup;
+        let header = System::header(command, || owner);
+        self.execute_once(now, &Call { key, fingerprint, header }, row.on_full_disk, &request)
     }
 
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        self.answer(local_now, request::query(query)?)
+        Ok(self.answer(local_now, request::query(query)?))
     }
 
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
@@ -121,14 +132,14 @@ impl StateMachine for ProductDb {
     }
 
     fn command_reads_history(&self, command: &[u8]) -> bool {
-        request::command(command).is_ok_and(|(identity, request)| {
-            request.settles_purchases()
+        request::command(command).is_ok_and(|Parsed { identity, row, .. }| {
+            row.reads == Reads::History
                 || identity.is_some() && self.system.dedup_reads_history(&self.answers, command)
         })
     }
 
     fn query_reads_history(&self, query: &[u8]) -> bool {
-        request::lists_sold(query)
+        peek_row(query).is_some_and(|row| row.reads == Reads::History)
     }
 
     fn is_premature(&self, query: &[u8]) -> bool {
@@ -140,7 +151,13 @@ impl ProductDb {
     /// Executes a new command, or replays the stored response of a retry. Refusals are stored too, so that a
     /// delayed duplicate cannot succeed after the client saw a failure. `rate_limited` is not, since it asks
     /// for a retry.
-    fn execute_once(&mut self, now: Timestamp, call: &Call, request: &Request) -> Bytes {
+    fn execute_once(
+        &mut self,
+        now: Timestamp,
+        call: &Call,
+        on_full_disk: OnFullDisk,
+        request: &Request,
+    ) -> Bytes {
         match self.system.look_up(&mut self.answers, now, call) {
             Lookup::Answered(response) => response,
             Lookup::Reused => {
@@ -151,7 +168,7 @@ impl ProductDb {
             Lookup::Full if self.system.has_client_sessions() => refused(System::over_budget()),
             Lookup::Full => refused(validate::full("answers")),
             Lookup::New => {
-                let answer = self.execute(now, request);
+                let answer = self.execute(now, on_full_disk, request);
                 let full = answer.as_ref().is_err_and(|refusal| refusal.code() == Code::RateLimited);
                 let response = answer.unwrap_or_else(refused);
                 if !full {
@@ -163,9 +180,13 @@ impl ProductDb {
         }
     }
 
-    fn execute(&mut self, now: Timestamp, request: &Request) -> Result<Bytes, Refusal> {
-        // Running sagas and the closing of accounts go on.
-        if !request.settles_purchases() && !matches!(request, Request::Withdraw { .. }) {
+    fn execute(
+        &mut self,
+        now: Timestamp,
+        on_full_disk: OnFullDisk,
+        request: &Request,
+    ) -> Result<Bytes, Refusal> {
+        if on_full_disk == OnFullDisk::Refused {
             self.system.check_disk_space()?;
         }
         let answer = match request {
@@ -173,7 +194,9 @@ impl ProductDb {
             Request::RegisterWithDetails(item) => self.register_with_details(item),
             Request::EditWithDetails { item, edit, changes } => {
                 let item = self.edit_with_details(*item, edit, changes)?;
-                return Ok(message!(Response { described_item: Some(item) }).encode_to_vec().into());
+                return Ok(Response { described_item: Some(item), ..Default::default() }
+                    .encode_to_vec()
+                    .into());
             }
             Request::ChangePrice { seller, item, price_cents } => {
                 return self.change_price(*seller, *item, *price_cents).map(|body| self.edited(*item, body));
@@ -210,7 +233,7 @@ impl ProductDb {
         let is_plain = self.details.get(key).is_none() && self.category_names.name(key.category).is_empty();
         let described_item =
             self.offered(key).filter(|_| !is_plain).map(|item| self.with_details(key, item, View::Full));
-        message!(Response { body: Some(body), described_item }).encode_to_vec().into()
+        Response { body: Some(body), described_item, ..Default::default() }.encode_to_vec().into()
     }
 
     /// The response to a step of a purchase. Whoever learns of the commit completes the purchase, and needs the details.
@@ -218,11 +241,13 @@ impl ProductDb {
         let is_sold = matches!(&body, Body::Reservation(it) if it.state() == ReservationState::Committed);
         let details = if is_sold { self.reservations.details.get(&id) } else { None };
         let reserved_details = details.iter().flatten().map(|it| it.to_proto(View::Summary)).collect();
-        message!(Response { body: Some(body), reserved_details }).encode_to_vec().into()
+        Response { body: Some(body), reserved_details, ..Default::default() }.encode_to_vec().into()
     }
 
-    /// No query needs a cluster version: before version 8 there are no details to show.
-    fn answer(&self, local_now: Timestamp, query: query::Body) -> Result<Bytes, Malformed> {
+    fn answer(&self, local_now: Timestamp, query: query::Body) -> Bytes {
+        if let Err(too_new) = self.system.require(query_row(&query).since) {
+            return refused(too_new);
+        }
         let page = |found| Body::ItemPage(self.page(found));
         let described = |found, view| Body::DescribedItemPage(self.page_with_details(found, view));
         let answer = match query {
@@ -252,9 +277,8 @@ impl ProductDb {
             query::Body::ListCategories(list) => {
                 self.category_names.page(list.limit, list.after).map(Body::CategoryPage)
             }
-            _ => return Err(request::no_body("query")),
         };
-        Ok(answer.map_or_else(refused, encode))
+        answer.map_or_else(refused, encode)
     }
 }
 
@@ -264,4 +288,8 @@ fn encode(body: Body) -> Bytes {
 
 fn refused(refusal: Refusal) -> Bytes {
     encode(Body::Refusal(refusal))
+}
+
+fn peek_row(query: &[u8]) -> Option<QueryRow> {
+    Query::peek(query)?.body.as_ref().map(query_row)
 }

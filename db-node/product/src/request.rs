@@ -1,16 +1,15 @@
 //! Decodes commands and queries and checks their structure. Field values are validated on execution.
 
-use agora_machine::internal::{EDITS, ORDERS};
-use agora_machine::{FIRST_CLUSTER_VERSION, Malformed};
-use agora_proto::common::{Idempotency, ItemId, Role};
-use agora_proto::internal::CallMessage;
+use agora_machine::{CommandRow, Malformed};
+use agora_proto::CallMessage;
+use agora_proto::common::{Idempotency, ItemId};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::v1::product::{
     ChangePrice, Command, EditDescribedItem, EditItem, GiveFeedback, Query, RegisterDescribedItem,
     RegisterItem, ReserveLine, UpdateUnits, command, query,
 };
-use prost::Message;
 
+use crate::calls::{Dedup, command_row};
 use crate::rows::item::ItemKey;
 use crate::rows::reservation::{LineKey, PurchaseId, Return};
 
@@ -40,14 +39,22 @@ pub enum Request {
     Sweep,
 }
 
-pub fn command(bytes: &[u8]) -> Result<(Option<Identity>, Request), Malformed> {
+/// A command with its row in the table of calls.
+pub struct Parsed {
+    pub identity: Option<Identity>,
+    pub row: CommandRow<Dedup>,
+    pub request: Request,
+}
+
+pub fn command(bytes: &[u8]) -> Result<Parsed, Malformed> {
     let command: Command = decode(bytes)?;
     let identity = command.idempotency.as_ref().map(identity).transpose()?;
-    let request = request(command.body.ok_or_else(|| no_body("command"))?)?;
-    if identity.is_none() && !request.is_idempotent() {
+    let body = command.body.ok_or_else(|| no_body("command"))?;
+    let (row, request) = (command_row(&body), request(body)?);
+    if identity.is_none() && matches!(row.dedup, Dedup::Key(_)) {
         return Err(Malformed("a client's command without its idempotency key".into()));
     }
-    Ok((identity, request))
+    Ok(Parsed { identity, row, request })
 }
 
 fn request(body: command::Body) -> Result<Request, Malformed> {
@@ -95,83 +102,14 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
             line: (purchase_id(&line.purchase_id)?, some_item(line.item)?),
             returned: Return { seller: line.seller_id, restocked: line.restocked },
         },
-        _ => return Err(no_body("command")),
     })
-}
-
-impl Request {
-    /// The cluster version that it needs.
-    pub fn version(&self) -> u32 {
-        use Request::*;
-        match self {
-            Register(_)
-            | ChangePrice { .. }
-            | UpdateUnits { .. }
-            | Remove { .. }
-            | Feedback { .. }
-            | Reserve { .. }
-            | Commit { .. }
-            | Release(_)
-            | ForgetSold(_)
-            | ClaimKey
-            | Sweep => FIRST_CLUSTER_VERSION,
-            Edit { .. } | Withdraw { .. } => EDITS,
-            Return { .. } | RegisterWithDetails(_) | EditWithDetails { .. } => ORDERS,
-        }
-    }
-
-    /// Whether it is a saga step or their garbage collection. These read history, and run on nearly full disks.
-    pub fn settles_purchases(&self) -> bool {
-        matches!(
-            self,
-            Request::Reserve { .. }
-                | Request::Commit { .. }
-                | Request::Release(_)
-                | Request::ForgetSold(_)
-                | Request::Return { .. }
-                | Request::Sweep
-        )
-    }
-
-    /// The user whose share of the deduplication budget it counts against; 0 if it names none.
-    pub fn owner(&self) -> u64 {
-        match self {
-            Request::Register(RegisterItem { seller_id: seller, .. })
-            | Request::ChangePrice { seller, .. }
-            | Request::UpdateUnits { seller, .. }
-            | Request::Remove { seller, .. } => Role::Seller.owner(*seller),
-            Request::Feedback { buyer, .. } | Request::Reserve { buyer, .. } => Role::Buyer.owner(*buyer),
-            Request::Edit { edit, .. } | Request::EditWithDetails { edit, .. } => {
-                Role::Seller.owner(edit.seller_id)
-            }
-            Request::RegisterWithDetails(register) => {
-                register.item.as_ref().map_or(0, |item| Role::Seller.owner(item.seller_id))
-            }
-            _ => 0,
-        }
-    }
-
-    /// Whether it needs no idempotency key: saga steps, which have a purchase id, and maintenance.
-    fn is_idempotent(&self) -> bool {
-        self.settles_purchases() || matches!(self, Request::Withdraw { .. })
-    }
 }
 
 pub fn query(bytes: &[u8]) -> Result<query::Body, Malformed> {
     decode::<Query>(bytes)?.body.ok_or_else(|| no_body("query"))
 }
 
-/// Whether a query is a `ListSold`. Skips any other body, which would otherwise be decoded twice.
-pub fn lists_sold(bytes: &[u8]) -> bool {
-    #[derive(Message)]
-    struct Query {
-        #[prost(message, optional, tag = "6")]
-        list_sold: Option<()>,
-    }
-    Query::decode(bytes).is_ok_and(|query| query.list_sold.is_some())
-}
-
-pub fn no_body(kind: &str) -> Malformed {
+fn no_body(kind: &str) -> Malformed {
     Malformed(format!("no {kind} that is known"))
 }
 
@@ -203,29 +141,20 @@ fn purchase_id(bytes: &[u8]) -> Result<PurchaseId, Malformed> {
 
 #[cfg(test)]
 mod tests {
-    use agora_machine::{StateMachine, Timestamp};
+    use agora_machine::StateMachine;
     use agora_proto::v1::product::{GetItems, ListSold};
+    use prost::Message;
 
     use super::*;
-
-    /// The messages are `#[non_exhaustive]`, so the compiler does not notice a call without an arm.
-    #[test]
-    fn every_call_is_dispatched() {
-        let db = crate::ProductDb::default();
-        for number in 1..1000 {
-            let mut bytes = Vec::new();
-            prost::encoding::bytes::encode(number, &Vec::new(), &mut bytes);
-            if let Ok(Command { body: Some(body), .. }) = Command::decode(&bytes[..]) {
-                assert_ne!(request(body).err(), Some(no_body("command")), "{number}");
-            }
-            let is_query = Query::decode(&bytes[..]).is_ok_and(|it| it.body.is_some());
-            assert_eq!(db.query(Timestamp(1), &bytes).is_ok(), is_query, "{number}");
-        }
-    }
 
     #[test]
     fn only_a_list_of_sales_reads_history() {
         let bodies = [query::Body::ListSold(ListSold::default()), query::Body::GetItems(GetItems::default())];
-        assert_eq!(bodies.map(|body| lists_sold(&Query::from(body).encode_to_vec())), [true, false]);
+        assert_eq!(
+            bodies
+                .map(|body| crate::ProductDb::default()
+                    .query_reads_history(&Query::from(body).encode_to_vec())),
+            [true, false]
+        );
     }
 }

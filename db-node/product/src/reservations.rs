@@ -96,12 +96,12 @@ impl Reservations {
     }
 
     /// The held or released reservation that is due first.
-    pub fn first_due(&self) -> Option<Due> {
+    pub(crate) fn first_due(&self) -> Option<Due> {
         self.expiring.get_min().copied().into_iter().chain(self.released.first()).min()
     }
 
     /// The committed reservations that are due at this time, oldest first.
-    pub fn sold_due(&self, now_ms: u64) -> impl Iterator<Item = PurchaseId> + '_ {
+    pub(crate) fn sold_due(&self, now_ms: u64) -> impl Iterator<Item = PurchaseId> + '_ {
         let is_due = move |(due_ms, _): &Due| *due_ms <= now_ms;
         let any = self.sold.first().filter(is_due);
         any.into_iter().flat_map(|_| self.sold.iter()).take_while(is_due).map(|(_, id)| id)

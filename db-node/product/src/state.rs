@@ -27,15 +27,15 @@ pub mod table {
     pub const CATEGORIES: TableId = TableId(2);
     pub const ITEMS: TableId = TableId(3);
     pub const SELLERS: TableId = TableId(4);
-    pub const VOTES: TableId = TableId(5);
-    pub const RESERVATIONS: TableId = TableId(6);
+    pub(crate) const VOTES: TableId = TableId(5);
+    pub(crate) const RESERVATIONS: TableId = TableId(6);
     pub const ANSWERS: TableId = TableId(7);
     /// Item deltas. They occur only in a store, never in a snapshot.
-    pub const ITEM_DELTAS: TableId = TableId(8);
-    pub const RETURNS: TableId = TableId(9);
+    pub(crate) const ITEM_DELTAS: TableId = TableId(8);
+    pub(crate) const RETURNS: TableId = TableId(9);
     pub const DETAILS: TableId = TableId(10);
-    pub const CATEGORY_NAMES: TableId = TableId(11);
-    pub const RESERVED_DETAILS: TableId = TableId(12);
+    pub(crate) const CATEGORY_NAMES: TableId = TableId(11);
+    pub(crate) const RESERVED_DETAILS: TableId = TableId(12);
 }
 
 /// The product database.

@@ -1,15 +1,16 @@
 //! Deduplication and malformed input.
 
-use crate::common::{Shop, answer, id, keyed, plain, refusal, shoe, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::{Code, Idempotency};
 use agora_proto::limits::COMMAND_BYTES;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
 use proptest::prelude::*;
 use prost::Message;
+
+use crate::common::{Shop, answer, id, keyed, plain, refusal, shoe, unkeyed};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

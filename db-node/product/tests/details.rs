@@ -1,27 +1,31 @@
-//! Item details and category names.
+//! DescribedItem details and category names.
 
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::limits::*;
-use agora_proto::product_extension::response::Body;
-use agora_proto::product_extension::*;
-use agora_proto::{message, product, v1};
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
+use agora_proto::v1::{self, product};
 use prost::Message;
 
-use crate::common::extension::register;
+use crate::common::described::register;
 use crate::common::{Shop, id, invalid, keyed, plain, shoe};
 
 fn details(sku: &str, title: &str) -> Details {
-    message!(Details { sku: sku.into(), title: title.into() })
+    Details { sku: sku.into(), title: title.into(), ..Default::default() }
 }
 
 fn rename(seller_id: u64, category: u32, number: u64, name: &str) -> command::Body {
     let item = Some(product::EditItem { seller_id, item: Some(id(category, number)), ..Default::default() });
-    command::Body::EditItem(message!(EditItem { item, category_name: Some(name.into()) }))
+    command::Body::EditDescribedItem(EditDescribedItem {
+        item,
+        category_name: Some(name.into()),
+        ..Default::default()
+    })
 }
 
-fn by_name(name: &str) -> RegisterItem {
+fn by_name(name: &str) -> RegisterDescribedItem {
     let mut item = register(shoe(), Details::default(), name);
     item.category_by_name = true;
     item
@@ -35,8 +39,8 @@ fn details_need_version_8_and_reads_do_not() {
     assert_eq!(shop.offer(by_name("Shoes")), Err(plain(Code::Unavailable)));
     assert_eq!(shop.change(rename(1, 7, 1, "Shoes")), Err(plain(Code::Unavailable)));
     assert!(shop.db.records().eq(before.records()), "an older build records nothing either");
-    let page = shop.described(query::Body::GetItems(product::GetItems { ids: vec![id(7, 1)] }));
-    assert_eq!(page.items, [message!(Item { item: shop.item(id(7, 1)) })]);
+    let page = shop.described(query::Body::GetDescribedItems(product::GetItems { ids: vec![id(7, 1)] }));
+    assert_eq!(page.items, [DescribedItem { item: shop.item(id(7, 1)), ..Default::default() }]);
 }
 
 #[test]
@@ -66,11 +70,10 @@ fn a_category_is_found_by_name_or_gets_a_number_without_items_or_name() {
     assert_eq!(shop.offer(by_name("GRÖSSE")), Ok(id(10_001, 1)));
     assert_eq!(shop.offer(by_name("Hats")), Ok(id(10_002, 1)));
     assert_eq!(shop.offer(by_name("")), Err(invalid("category_name")));
-    let list =
-        |after| match shop.ask(query::Body::ListCategories(message!(ListCategories { limit: 1, after }))) {
-            Ok(Body::CategoryPage(page)) => (page.categories[0].name.clone(), page.next),
-            other => panic!("{other:?}"),
-        };
+    let list = |after| match shop.ask(query::Body::ListCategories(ListCategories { limit: 1, after })) {
+        Ok(Body::CategoryPage(page)) => (page.categories[0].name.clone(), page.next),
+        other => panic!("{other:?}"),
+    };
     assert_eq!([None, Some(10_001)].map(list), [("Größe".into(), Some(10_001)), ("Hats".into(), None)]);
 }
 
@@ -102,15 +105,15 @@ fn each_wrong_detail_is_named_and_changes_nothing() {
         ("sku", details(" ", "")),
         ("title", details("", &long(TITLE_CHARS))),
         ("title", details("", "a\nb")),
-        ("description", message!(Details { description: long(DESCRIPTION_CHARS) })),
-        ("description", message!(Details { description: "a\u{1b}".into() })),
-        ("tags", message!(Details { tags: vec!["a".into(); TAGS + 1] })),
-        ("tags", message!(Details { tags: vec![long(TAG_CHARS)] })),
-        ("tags", message!(Details { tags: vec![String::new()] })),
+        ("description", Details { description: long(DESCRIPTION_CHARS), ..Default::default() }),
+        ("description", Details { description: "a\u{1b}".into(), ..Default::default() }),
+        ("tags", Details { tags: vec!["a".into(); TAGS + 1], ..Default::default() }),
+        ("tags", Details { tags: vec![long(TAG_CHARS)], ..Default::default() }),
+        ("tags", Details { tags: vec![String::new()], ..Default::default() }),
     ];
     let urls =
         ["data:image/png,a", "ftp://a/b", "//a/b", "/\\a", "a.png", "https://", &format!("/{}", long(2_047))];
-    wrong.extend(urls.map(|url| ("image_url", message!(Details { image_url: url.into() }))));
+    wrong.extend(urls.map(|url| ("image_url", Details { image_url: url.into(), ..Default::default() })));
     for (field, details) in wrong {
         assert_eq!(shop.offer(register(shoe(), details, "Shoes")), Err(invalid(field)));
     }
@@ -122,24 +125,25 @@ fn each_wrong_detail_is_named_and_changes_nothing() {
 #[test]
 fn the_largest_items_fit_into_a_command_and_their_pages_into_a_message() {
     let (mut shop, text) = (Shop::at_version(8), |chars: usize| "🦀".repeat(chars));
-    let largest = message!(Details {
+    let largest = Details {
         sku: text(SKU_CHARS),
         title: text(TITLE_CHARS),
         description: text(DESCRIPTION_CHARS),
         tags: vec![text(TAG_CHARS); TAGS],
         image_url: format!("/{}", text(IMAGE_URL_CHARS - 1)),
-    });
+    };
     let ids = Vec::from_iter((1..=100).map(|price_cents| {
         let item = product::RegisterItem { price_cents, name: text(ITEM_NAME_CHARS), ..shoe() };
         shop.offer(register(item, largest.clone(), &text(CATEGORY_NAME_CHARS))).unwrap()
     }));
-    let get = |ids: &[_]| shop.described(query::Body::GetItems(product::GetItems { ids: ids.into() }));
+    let get =
+        |ids: &[_]| shop.described(query::Body::GetDescribedItems(product::GetItems { ids: ids.into() }));
     assert_eq!(get(&ids[..1]).items[0].details.as_ref(), Some(&largest));
     assert!(get(&ids).items.len() == 100 && get(&ids).encoded_len() < 2_400_000);
     let (mut list, mut listed) =
         (product::ListItemsOfSeller { seller_id: 1, limit: 100, after: None }, Vec::new());
     while listed.is_empty() || list.after.is_some() {
-        let page = shop.described(query::Body::ListItemsOfSeller(list));
+        let page = shop.described(query::Body::ListDescribedItems(list));
         assert!(page.encoded_len() < 1_200_000);
         list.after = page.next_item;
         listed.extend(page.items);
@@ -164,9 +168,10 @@ fn a_change_of_price_returns_the_item_and_then_its_description() {
     let response =
         shop.db.apply(Timestamp(shop.now), &keyed(99, product::command::Body::ChangePrice(change)));
     let (item, mut expected) = (shop.item(id).unwrap(), Vec::new());
-    let described = message!(Item { item: Some(item.clone()), category_name: "Shoes".into() });
+    let described =
+        DescribedItem { item: Some(item.clone()), category_name: "Shoes".into(), ..Default::default() };
     product::response::Body::Item(item.clone()).encode(&mut expected);
-    Body::Item(described.clone()).encode(&mut expected);
+    Response { described_item: Some(described.clone()), ..Default::default() }.encode(&mut expected).unwrap();
     assert_eq!(response, expected);
     let both = v1::product::Response::decode(response).unwrap();
     assert_eq!(
@@ -178,7 +183,7 @@ fn a_change_of_price_returns_the_item_and_then_its_description() {
 #[test]
 fn of_two_calls_in_one_command_the_one_that_every_replica_knows_is_applied() {
     let (plain, mut described) = (keyed(1, product::command::Body::RegisterItem(shoe())), Vec::new());
-    command::Body::RegisterItem(by_name("Shoes")).encode(&mut described);
+    command::Body::RegisterDescribedItem(by_name("Shoes")).encode(&mut described);
     let state_after = |command: &[u8]| {
         let mut shop = Shop::at_version(8);
         shop.apply(command);

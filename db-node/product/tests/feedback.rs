@@ -1,11 +1,12 @@
 //! Votes and seller ratings.
 
-use crate::common::{Shop, id, invalid, plain, shoe};
 use agora_machine::StateMachine;
 use agora_proto::common::Code;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
+
+use crate::common::{Shop, id, invalid, plain, shoe};
 
 fn vote(buyer_id: u64, number: u64, vote: Vote) -> Do {
     Do::GiveFeedback(GiveFeedback { buyer_id, item: Some(id(7, number)), vote: vote.into() })

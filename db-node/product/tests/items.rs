@@ -1,11 +1,12 @@
 //! Sellers' commands and their validation.
 
-use crate::common::{Shop, id, invalid, plain, refusal, shoe};
 use agora_proto::common::Code;
 use agora_proto::limits::{CATEGORY_MAX, PRICE_MAX_CENTS, UNITS_MAX};
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
+
+use crate::common::{Shop, id, invalid, plain, refusal, shoe};
 
 fn change_price(seller_id: u64, number: u64, price_cents: u64) -> Do {
     Do::ChangePrice(ChangePrice { seller_id, item: Some(id(7, number)), price_cents })

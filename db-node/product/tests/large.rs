@@ -4,13 +4,14 @@
 
 use std::cmp::Reverse;
 
-use crate::common::{Shop, shoe};
 use agora_machine::StateMachine;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::*;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::*;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
+
+use crate::common::{Shop, shoe};
 
 const ITEMS: usize = 70_000;
 /// Each word with its inverse frequency.

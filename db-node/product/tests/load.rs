@@ -1,10 +1,11 @@
 //! Loading from records. An error names the corrupt record.
 
-use crate::common::{Shop, id, purchase, shoe, unkeyed};
 use agora_machine::{Record, StateMachine};
 use agora_product::ProductDb;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::*;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::*;
+
+use crate::common::{Shop, id, purchase, shoe, unkeyed};
 
 /// A state with a row in each table.
 fn records() -> Vec<Record> {

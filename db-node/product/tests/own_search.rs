@@ -1,11 +1,10 @@
 //! A seller's search of their own items.
 
 use agora_machine::{StateMachine, Timestamp};
-use agora_proto::message;
 use agora_proto::v1::product::*;
 use prost::Message;
 
-use crate::common::extension::register;
+use crate::common::described::register;
 use crate::common::{Shop, shoe};
 
 /// The item numbers on each page.
@@ -13,8 +12,7 @@ fn pages(shop: &Shop, text: &str, limit: u32) -> Vec<Vec<u64>> {
     let (mut pages, mut after) = (Vec::new(), None);
     while pages.is_empty() || after.is_some() {
         let page = Some(ListItemsOfSeller { seller_id: 1, limit, after });
-        let search =
-            query::Body::SearchItemsOfSeller(message!(SearchItemsOfSeller { page, text: text.into() }));
+        let search = query::Body::SearchItemsOfSeller(SearchItemsOfSeller { page, text: text.into() });
         let response = shop.db.query(Timestamp(1), &Query::from(search).encode_to_vec()).unwrap();
         let Some(response::Body::DescribedItemPage(page)) = Response::decode(response).unwrap().body else {
             panic!("no page for {text}")
@@ -34,7 +32,12 @@ fn a_seller_finds_their_own_items_even_if_sold_out() {
         (1, "Pepper, whole", "P-17", 5),
         (1, "Snowboard", "", 5),
     ] {
-        let details = message!(Details { title: title.into(), sku: sku.into(), tags: vec!["Burton".into()] });
+        let details = Details {
+            title: title.into(),
+            sku: sku.into(),
+            tags: vec!["Burton".into()],
+            ..Default::default()
+        };
         shop.offer(register(RegisterItem { seller_id, quantity, ..shoe() }, details, "")).unwrap();
     }
     for (text, found) in [

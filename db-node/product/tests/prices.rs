@@ -1,9 +1,7 @@
 //! Search by price in a catalog that is too large to sort for each query.
 
-use agora_proto::message;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::*;
-use agora_proto::product_extension::{self as extension, PriceCursor, Sort};
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::{self, PriceCursor, Sort, *};
 
 use crate::common::{Shop, id, shoe};
 
@@ -57,10 +55,10 @@ fn pages_are_complete_and_in_order_with_bounded_work() {
 
     let first_page = |after| {
         let (search, sort) =
-            (Some(extension::search::Search::Text(text("boot"))), Sort::PriceAscending.into());
-        shop.described(extension::query::Body::Search(message!(extension::Search { search, sort, after })))
+            (Some(product::sorted_search::Search::Text(text("boot"))), Sort::PriceAscending.into());
+        shop.described(product::query::Body::SortedSearch(product::SortedSearch { search, sort, after }))
     };
     assert!(first_page(None).items.is_empty() && first_page(None).next_price.is_some());
-    let beyond = message!(PriceCursor { price_cents: u64::MAX, created: u64::MAX });
-    assert_eq!(first_page(Some(beyond)), extension::ItemPage::default());
+    let beyond = PriceCursor { price_cents: u64::MAX, created: u64::MAX };
+    assert_eq!(first_page(Some(beyond)), product::DescribedItemPage::default());
 }

@@ -1,13 +1,14 @@
 //! Reservations: atomicity, idempotency and expiry.
 
-use crate::common::{Shop, id, invalid, plain, purchase, refusal, shoe, unkeyed};
 use agora_machine::{StateMachine, Timestamp};
 use agora_proto::common::{Code, ItemId};
 use agora_proto::limits::{CART_LINE_UNITS, PURCHASES_AT_ONCE, RESERVATION_HOLD, RESERVATION_KEPT};
-use agora_proto::product::ReservationState::{Committed, Held, Released};
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
+use agora_proto::v1::product::ReservationState::{Committed, Held, Released};
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
+
+use crate::common::{Shop, id, invalid, plain, purchase, refusal, shoe, unkeyed};
 
 const HOLD_MS: u64 = RESERVATION_HOLD.as_millis() as u64;
 const KEPT_MS: u64 = RESERVATION_KEPT.as_millis() as u64;

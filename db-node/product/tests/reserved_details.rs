@@ -2,12 +2,11 @@
 
 use agora_machine::{StateMachine, Timestamp};
 use agora_proto::limits::RESERVATION_KEPT;
-use agora_proto::message;
-use agora_proto::product_extension::command::Body as Described;
+use agora_proto::v1::product::command::Body as Described;
 use agora_proto::v1::product::*;
 use prost::Message;
 
-use crate::common::extension::register;
+use crate::common::described::register;
 use crate::common::{Shop, id, purchase, shoe};
 
 const TABLE: u8 = 12;
@@ -36,7 +35,12 @@ fn release(number: u8) -> command::Body {
 }
 
 fn coat() -> Details {
-    message!(Details { sku: "C-44".into(), title: "Coat, 44".into(), image_url: "/coat.png".into() })
+    Details {
+        sku: "C-44".into(),
+        title: "Coat, 44".into(),
+        image_url: "/coat.png".into(),
+        ..Default::default()
+    }
 }
 
 /// Item 1 is a coat with all details, and item 2 has none.
@@ -54,8 +58,8 @@ fn whoever_learns_of_the_commit_gets_the_details_as_they_were_reserved() {
     assert_eq!(step(&mut shop, reserve(1)), []);
     for number in [1, 2] {
         let item = Some(EditItem { seller_id: 1, item: Some(id(7, number)), ..EditItem::default() });
-        let edit = message!(EditDescribedItem { item, title: Some("Plastic spoon".into()) });
-        shop.change(Described::EditItem(edit)).unwrap();
+        let edit = EditDescribedItem { item, title: Some("Plastic spoon".into()), ..Default::default() };
+        shop.change(Described::EditDescribedItem(edit)).unwrap();
     }
     step(&mut shop, reserve(2));
     for body in [commit(1), commit(1), release(1), reserve(1)] {

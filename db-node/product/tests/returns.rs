@@ -4,11 +4,10 @@ use agora_machine::{StateMachine, report_command};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::limits::UNITS_MAX;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
-use agora_proto::product_extension::{self as extension, ReturnLine};
-use agora_proto::{message, system::Report};
+use agora_proto::system::Report;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::{self, ReturnLine, *};
 use prost::Message;
 
 use crate::common::{Shop, Store, id, invalid, plain, purchase, refusal, shoe, unkeyed};
@@ -27,11 +26,12 @@ fn sold_out(version: u32) -> Shop {
 }
 
 fn line(number: u8, restocked: u32) -> ReturnLine {
-    message!(ReturnLine { purchase_id: purchase(number), item: Some(id(7, 1)), seller_id: 1, restocked })
+    ReturnLine { purchase_id: purchase(number), item: Some(id(7, 1)), seller_id: 1, restocked }
 }
 
 fn command(line: ReturnLine) -> Vec<u8> {
-    message!(extension::Command { body: Some(extension::command::Body::ReturnLine(line)) }).encode_to_vec()
+    product::Command { body: Some(product::command::Body::ReturnLine(line)), ..Default::default() }
+        .encode_to_vec()
 }
 
 /// The units on sale, sold, and sold by the seller.

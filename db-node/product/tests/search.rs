@@ -1,11 +1,12 @@
 //! Keyword search: matching, ranking and pagination.
 
-use crate::common::{Shop, id, invalid, refusal, shoe};
 use agora_machine::StateMachine;
 use agora_proto::common::ItemId;
 use agora_proto::limits::CATEGORY_MAX;
-use agora_proto::product::command::Body as Do;
-use agora_proto::product::*;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::*;
+
+use crate::common::{Shop, id, invalid, refusal, shoe};
 
 fn item(category: u32, name: &str, words: &[&str]) -> RegisterItem {
     let keywords = words.iter().map(|word| (*word).to_string()).collect();

@@ -3,13 +3,12 @@
 use agora_machine::StateMachine;
 use agora_product::ProductDb;
 use agora_proto::common::Code;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
-use agora_proto::product_extension::Details;
-use agora_proto::{key_hash, message};
+use agora_proto::key_hash;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::{Details, *};
 use rand::prelude::*;
 
-use crate::common::extension::register;
+use crate::common::described::register;
 use crate::common::{Shop, Store, id, plain, shoe};
 
 fn named(name: &str, keyword: &str) -> RegisterItem {
@@ -105,10 +104,10 @@ fn adjacent_characters_rank_above_scattered_ones() {
 fn titles_rank_like_names_and_tags_and_skus_like_keywords() {
     let mut shop = Shop::at_version(8);
     for details in [
-        message!(Details { title: "Brass lamp".into() }),
-        message!(Details { title: "Large brass lamp".into() }),
-        message!(Details { tags: vec!["solid brass".into()], sku: "LAMP-07".into() }),
-        message!(Details { description: "Brass lamp".into() }),
+        Details { title: "Brass lamp".into(), ..Default::default() },
+        Details { title: "Large brass lamp".into(), ..Default::default() },
+        Details { tags: vec!["solid brass".into()], sku: "LAMP-07".into(), ..Default::default() },
+        Details { description: "Brass lamp".into(), ..Default::default() },
     ] {
         shop.offer(register(shoe(), details, "")).unwrap();
     }

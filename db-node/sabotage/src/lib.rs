@@ -38,7 +38,7 @@ pub enum Promise {
 impl Promise {
     /// The value of `AGORA_SABOTAGE` that selects it.
     #[must_use]
-    pub fn breach(self) -> &'static str {
+    pub(crate) fn breach(self) -> &'static str {
         match self {
             Promise::FreshReads => "stale-reads",
             Promise::FreshCustomerReads => "stale-customer-reads",
@@ -76,7 +76,6 @@ pub fn fakes_fsync() -> bool {
 
 /// Whether any group passes for the shop's: `ignore-shop-identity`. A sabotaged fsync implies it. Otherwise a store
 /// that lost writes would refuse to serve, and the checkers would have nothing to find.
-#[doc(hidden)]
 #[must_use]
 #[inline]
 pub fn ignores_shop_identity() -> bool {
@@ -87,7 +86,6 @@ pub fn ignores_shop_identity() -> bool {
 }
 
 /// Whether a read of a seller's feed passes over every fifth event: `skip-events`.
-#[doc(hidden)]
 #[must_use]
 #[inline]
 pub fn skips_events() -> bool {
@@ -98,7 +96,6 @@ pub fn skips_events() -> bool {
 }
 
 /// Whether a damaged node sets its data aside without asking its group: `skip-repair-grant`.
-#[doc(hidden)]
 #[must_use]
 #[inline]
 pub fn skips_repair_grant() -> bool {

@@ -1,9 +1,8 @@
-//! File-system helpers and errors of the migration.
+//! File-system helpers and errors of a ledger's directory.
 
 use std::fmt::Display;
-use std::fs::{self, File, TryLockError};
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
+use std::fs::{File, TryLockError};
+use std::io;
 use std::path::Path;
 
 use anyhow::anyhow;
@@ -31,20 +30,4 @@ pub(super) fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),
     }
-}
-
-/// Zeroes files before removing them, so that the freed blocks hold no fingerprints where the disk overwrites in place.
-pub(super) fn shred(path: &Path) -> io::Result<()> {
-    let Some(metadata) = if_exists(fs::symlink_metadata(path))? else { return Ok(()) };
-    if metadata.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| shred(&entry?.path()))?;
-        return fs::remove_dir(path);
-    }
-    // Another hard link belongs to a backup.
-    if metadata.is_file() && metadata.nlink() == 1 && metadata.len() > 0 {
-        let mut file = File::options().write(true).open(path)?;
-        io::copy(&mut io::repeat(0).take(metadata.len()), &mut file)?;
-        file.sync_data()?;
-    }
-    fs::remove_file(path)
 }

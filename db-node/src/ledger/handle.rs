@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_group::{Failure, GroupHandle, RaftMember, catch_history_failure};
-use agora_ledger::{Total, Totals, call, snapshot};
-use agora_machine::internal::ORDERS;
+use agora_ledger::{Total, Totals, requests, snapshot};
+use agora_machine::ORDERS;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
@@ -26,7 +26,6 @@ const SNAPSHOTS_MAX: usize = 4;
 
 /// Why a call to the ledger has no result.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LedgerError {
     /// The state machine refused it.
     #[error("{}", .0.detail)]
@@ -63,26 +62,22 @@ impl LedgerHandle {
     }
 
     /// The same ledger for a caller that says which one it wants. A rebuild gets past the alarm only with reads.
-    #[doc(hidden)]
     pub fn wanted(&self, wanted: Wanted) -> LedgerHandle {
         LedgerHandle { wanted, ..self.clone() }
     }
 
     /// Checks that this is the ledger that the caller wants, as every call does.
-    #[doc(hidden)]
     pub async fn admit(&self) -> Result<(), LedgerError> {
         Ok(self.guard.admit(self.wanted).await?)
     }
 
     /// Its place in the shop.
-    #[doc(hidden)]
     pub fn describe(&self) -> Description {
         self.guard.describe()
     }
 
     /// Why this member takes no new payments.
-    #[doc(hidden)]
-    pub fn refuses_payments_because(&self) -> Option<String> {
+    pub(crate) fn refuses_payments_because(&self) -> Option<String> {
         let is_full = self.group.system().is_some_and(|it| it.cluster.is_disk_full());
         self.not_ready_because()
             .or_else(|| is_full.then(|| "the ledger's disks are nearly full: make room on a majority".into()))
@@ -96,7 +91,7 @@ impl LedgerHandle {
         decision: Charge,
         card_fingerprint: [u8; 4],
     ) -> Result<String, LedgerError> {
-        match self.execute(call::authorize(decision, card_fingerprint)).await? {
+        match self.execute(requests::authorize(decision, card_fingerprint)).await? {
             Body::AuthorizationId(id) => Ok(id),
             _ => Err(unexpected()),
         }
@@ -104,7 +99,7 @@ impl LedgerHandle {
 
     /// Ensures that nothing is charged for a transaction, now or later. Returns false if it has refunds, and so stays.
     pub async fn void(&self, transaction_id: String) -> Result<bool, LedgerError> {
-        Ok(matches!(self.execute(call::void(transaction_id)).await?, Body::Done(_)))
+        Ok(matches!(self.execute(requests::void(transaction_id)).await?, Body::Done(_)))
     }
 
     /// Pays back part of a charge, once for each refund id. Returns false if there is no such charge left.
@@ -114,7 +109,7 @@ impl LedgerHandle {
         refund_id: String,
         cents: u64,
     ) -> Result<bool, LedgerError> {
-        let command = call::refund(transaction_id, refund_id, cents);
+        let command = requests::refund(transaction_id, refund_id, cents);
         let mut outcome = self.execute(command.clone()).await;
         if matches!(&outcome, Err(LedgerError::Refused(refusal)) if refusal.code() == Code::Unavailable) {
             self.wait_for_cluster_version().await;
@@ -128,25 +123,15 @@ impl LedgerHandle {
 
     /// The count and the sum of the refunds that were paid.
     pub async fn refund_total(&self) -> Result<Total, LedgerError> {
-        match self.query(call::get_refund_total()).await? {
+        match self.query(requests::get_refund_total()).await? {
             Body::Totals(total) => agora_machine::decode(&total).map_err(LedgerError::Unknown),
             _ => Err(unexpected()),
         }
     }
 
-    /// Checks that this is the ledger of a shop that has this transaction on record as paid.
-    pub async fn verify_witness(&self, transaction_id: String) -> Result<(), LedgerError> {
-        self.admit().await?;
-        // A ledger that has joined a shop needs no such proof.
-        if self.group.shop().borrow().1.record.is_some() {
-            return Ok(());
-        }
-        self.query(call::verify_witness(transaction_id)).await.map(drop)
-    }
-
     /// The counts and sums of all transactions.
     pub async fn totals(&self) -> Result<Totals, LedgerError> {
-        match self.query(call::get_totals()).await? {
+        match self.query(requests::get_totals()).await? {
             Body::Totals(totals) => agora_machine::decode(&totals).map_err(LedgerError::Unknown),
             _ => Err(unexpected()),
         }
@@ -173,7 +158,7 @@ impl LedgerHandle {
 
     /// Why this member can't serve now.
     pub fn not_ready_because(&self) -> Option<String> {
-        self.group.published_status().not_ready_because
+        self.group.status().not_ready_because
     }
 
     /// The voters and learners, as this member knows them.

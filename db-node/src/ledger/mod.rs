@@ -3,16 +3,11 @@
 //! The service owns the port, which it shares with SOAP, and passes the gRPC connections on to the node.
 
 mod files;
-mod format1;
-mod format2;
 mod handle;
-mod migration;
+mod install;
+mod migrate;
 pub(crate) mod node;
 #[cfg(test)]
 mod tests;
 
 pub use handle::{LedgerError, LedgerHandle};
-pub use node::LedgerNode;
-
-pub use crate::compat::restore_ledger as restore;
-pub use crate::grpc::Diverted;

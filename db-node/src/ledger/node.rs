@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use agora_ledger::Posting;
 use agora_net::Credentials;
-use agora_process::internal::ClusterConfig;
-use agora_storage::internal::Repair;
+use agora_net::grpc::{Diverted, Grpc};
+use agora_runtime::ClusterConfig;
+use agora_storage::Repair;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::handle::LedgerHandle;
-use super::migration;
+use super::{install, migrate};
 use crate::args::Kind;
-use crate::grpc::{Diverted, Grpc};
 use crate::new_shop::NewShop;
 use crate::node::Node;
 use crate::probes::Probes;
@@ -43,7 +43,7 @@ pub fn start_ledger<'a>(
         let history = run.config.history;
         let open = move || {
             Repair::undo_interrupted(&path)?;
-            migration::migrate(&path, &alone, history).and_then(|()| data::open_ledger(&path, history))
+            migrate::migrate(&path, &alone, history).and_then(|()| data::open_ledger(&path, history))
         };
         let (opened, probes) = (tokio::task::spawn_blocking(open).await?, Probes::new(run.stop.clone()));
         Node::start(Kind::Financial, name, run, opened, credentials, probes).await.map(LedgerNode)
@@ -82,6 +82,6 @@ pub(crate) fn restore_ledger(
     let members = member::members(Kind::Financial, config);
     let paths: Vec<PathBuf> = members.values().map(|(name, _)| config.data_of(name)).collect();
     let created: Vec<&PathBuf> = paths.iter().filter(|path| !path.exists()).collect();
-    migration::restore(&paths, &members, config.history, shop.within(config), entries)
+    install::restore(&paths, &members, config.history, shop, entries)
         .inspect_err(|_| created.into_iter().for_each(|path| drop(std::fs::remove_dir(path))))
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use agora_group::internal::Remedy;
-use agora_machine::internal::GRANT_LASTS;
-use agora_process::internal::ClusterConfig;
+use agora_group::Remedy;
+use agora_machine::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::repair::{Request, State};
+use agora_runtime::ClusterConfig;
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
@@ -136,7 +136,6 @@ async fn ask(peer: &Peer, request: Request) -> (&Peer, Result<State, Option<Stri
     let answer = match timeout(TIMEOUT, peer.repairs().back(request)).await {
         Ok(Ok(state)) => Ok(state.into_inner()),
         Ok(Err(status)) if status.code() == Code::FailedPrecondition => Err(Some(status.message().into())),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err(Some("not upgraded yet".into())),
         Ok(Err(_)) | Err(_) => Err(None),
     };
     (peer, answer)

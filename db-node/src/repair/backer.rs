@@ -1,12 +1,10 @@
 //! The `Repairs` service. A node vouches only for itself: the log counts the backings, and decides.
 
-use agora_group::GroupHandle;
-use agora_group::internal::needed_bytes;
-use agora_machine::internal::{REPAIRS, repair_command};
-use agora_proto::message;
+use agora_group::{GroupHandle, needed_bytes};
+use agora_machine::{REPAIRS, repair_command};
 use agora_proto::repair::repairs_server::{Repairs, RepairsServer};
 use agora_proto::repair::{Backing, Request, State, entry};
-use agora_storage::internal::check_room;
+use agora_storage::check_room;
 use prost::Message;
 use tonic::{Response, Status};
 
@@ -94,7 +92,7 @@ impl Repairs for Backer {
         let backed = async {
             let voters = self.admit(caller).await?;
             self.check_room(caller).await?;
-            let backing = message!(Backing { member: caller.member, round: caller.round, backer, voters });
+            let backing = Backing { member: caller.member, round: caller.round, backer, voters };
             self.commit(entry::Body::Backing(backing)).await
         };
         backed.await.map(Response::new).map_err(Status::failed_precondition)

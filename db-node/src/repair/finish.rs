@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use agora_group::internal::Remedy;
-use agora_machine::internal::GRANT_LASTS;
+use agora_group::Remedy;
+use agora_machine::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::database::StatusRequest;
 use agora_proto::database::database_client::DatabaseClient;
-use agora_storage::StorageError;
-use agora_storage::internal::Repair;
+use agora_storage::{Repair, StorageError};
 use futures::TryFutureExt;
 use futures::future::{join_all, join3};
 use tokio::time::{sleep, timeout};
@@ -112,7 +111,7 @@ impl Repairer {
         let (own, theirs, _) =
             join3(self.group.checksum_at(position), theirs, timeout(TIMEOUT, advance)).await;
         let (position, own) = own.map_err(|failure| format!("it has no checksum: {failure}"))?;
-        self.group.published_status().not_ready_because.map_or(Ok(()), Err)?;
+        self.group.status().not_ready_because.map_or(Ok(()), Err)?;
         let comparable = Vec::from_iter(theirs.into_iter().flatten().filter(|(_, at, _)| *at == position));
         match comparable.iter().find(|(.., checksum)| *checksum != format!("{own:08x}")) {
             Some((name, ..)) => {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use agora_storage::internal::GROUP_ID;
+use agora_storage::GROUP_ID;
 
 use super::Repairer;
 
@@ -29,7 +29,7 @@ impl Repairer {
         let id = loop {
             match self.group.members().group {
                 id if id == self.stored_group_id && id != 0 || !self.run.may_repair() => return,
-                id if id != 0 && self.group.published_status().not_ready_because.is_none() => break id,
+                id if id != 0 && self.group.status().not_ready_because.is_none() => break id,
                 _ => tokio::time::sleep(POLL).await,
             }
         };

@@ -14,12 +14,11 @@ mod supervisor;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::internal::spawn;
-use agora_group::{GroupHandle, wall_clock_ms};
+use agora_group::{GroupHandle, spawn, wall_clock_ms};
 use agora_net::Dialer;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::repair::repairs_server::RepairsServer;
-use agora_storage::internal::Repair;
+use agora_storage::Repair;
 use futures::FutureExt;
 use futures::future::{join3, pending};
 use parking_lot::Mutex;

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_process::internal::ClusterConfig;
-use agora_proto::message;
 use agora_proto::repair::Request;
 use agora_proto::repair::repairs_client::RepairsClient;
+use agora_runtime::ClusterConfig;
 use tonic::transport::Channel;
 
 use super::Repairer;
@@ -48,7 +47,7 @@ impl Repairer {
 
     /// Says who this node is, for a new round.
     pub(super) fn request(&self, config: &ClusterConfig) -> Request {
-        message!(Request {
+        Request {
             cluster: config.cluster.clone(),
             database: self.kind.name().into(),
             group: Some(self.group.members().group).filter(|id| *id != 0).unwrap_or(self.stored_group_id),
@@ -56,6 +55,7 @@ impl Repairer {
             name: self.name.clone(),
             round: rand::random(),
             max_version: member::max_version(config),
-        })
+            ..Default::default()
+        }
     }
 }

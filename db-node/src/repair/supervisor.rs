@@ -7,10 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use agora_group::wall_clock_ms;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
-use agora_storage::StorageError;
-use agora_storage::internal::Repair;
+use agora_runtime::{ClusterConfig, Role};
+use agora_storage::{Repair, StorageError};
 use anyhow::Context;
 use futures::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -77,15 +75,16 @@ pub fn supervise(
     name: &str,
     serve: &dyn Fn(Run) -> LocalBoxFuture<'static, anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
+    agora_runtime::name_process(name);
     let (mut config, mut failure) = (Arc::new(ClusterConfig::read(file)?), None);
     // This runtime outlasts the runs, so that no signal is lost between two of them.
     let signals = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let shutdown = signals.block_on(async { agora_process::shutdown_signal() });
+    let shutdown = signals.block_on(async { agora_runtime::shutdown_signal() });
     let shutdown = shutdown.context("can't listen for signals")?;
     loop {
         let (stop, file) = (shutdown.child_token(), Some(file.into()));
         let run = Run { config, stop, file, failure, grant: Arc::default() };
-        let runtime = agora_process::runtime().context("can't start a runtime")?;
+        let runtime = agora_runtime::runtime().context("can't start a runtime")?;
         let outcome = runtime.block_on(serve(run.clone()));
         runtime.shutdown_timeout(CLOSE_TIMEOUT);
         let Some(grant) = run.grant.get().filter(|_| !shutdown.is_cancelled()) else { return outcome };

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::FrozenState;
-use agora_group::internal::spawn;
-use agora_process::{Turn, let_others_go_first};
+use agora_group::{FrozenState, spawn};
 use agora_proto::admin::admin_server::{Admin, AdminServer};
 use agora_proto::admin::snapshot_part::Part;
 use agora_proto::admin::{BarrierRequest, Drained, HoldRequest, Position, SnapshotPart, Transfer};
 use agora_proto::shop::Wanted;
 use agora_proto::snapshot::{Record, Records};
+use agora_runtime::{Turn, let_others_go_first};
 use bytes::Bytes;
 use futures::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};

@@ -2,7 +2,6 @@
 
 use agora_proto::alarm::alarms_server::{Alarms, AlarmsServer};
 use agora_proto::alarm::{ListReply, ListRequest};
-use agora_proto::message;
 use tonic::{Request, Response, Status};
 
 use super::Service;
@@ -24,10 +23,10 @@ impl Service {
 #[tonic::async_trait]
 impl Alarms for AlarmService {
     async fn list(&self, _: Request<ListRequest>) -> Result<Response<ListReply>, Status> {
-        Ok(Response::new(message!(ListReply {
+        Ok(Response::new(ListReply {
             alarms: self.0.alarms().list(),
             snapshot_progress: self.0.snapshot_progress(),
             recent_repairs: (self.1)() as u32,
-        })))
+        }))
     }
 }

@@ -87,7 +87,7 @@ impl Diagnostics for DiagnosticsService {
 }
 
 async fn probe(shared: &Shared) -> ProbeWriteReply {
-    let before = shared.group.published_status().applied;
+    let before = shared.group.status().applied;
     let mut error = format!("timed out after {} s", PROBE_TIMEOUT.as_secs());
     let attempts = async {
         while let Err(failure) = shared.execute_no_op().await {
@@ -98,6 +98,6 @@ async fn probe(shared: &Shared) -> ProbeWriteReply {
     if timeout(PROBE_TIMEOUT, attempts).await.is_ok() {
         error.clear();
     }
-    let progressed = error.is_empty() || shared.group.published_status().applied > before;
+    let progressed = error.is_empty() || shared.group.status().applied > before;
     ProbeWriteReply { error, progressed, cached: false }
 }

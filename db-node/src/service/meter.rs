@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use agora_group::Failure;
-use agora_telemetry::Span;
+use agora_runtime::telemetry::Span;
 use bytes::Bytes;
 use metrics::{Counter, Histogram, counter, histogram};
 

@@ -17,9 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group::internal::{Changed, MembershipChange};
-use agora_group::raft::Roster;
-use agora_group::{Failure, GroupHandle};
+use agora_group::{Changed, Failure, GroupHandle, MembershipChange, Roster};
 use agora_net::Caller;
 use agora_proto::database::database_server::{Database, DatabaseServer};
 use agora_proto::database::{Call, ChangeSeatReply, ChangeSeatRequest, StatusReply, StatusRequest};

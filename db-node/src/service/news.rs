@@ -54,5 +54,5 @@ fn require_current(shared: &Shared) -> Result<(), Status> {
     if shared.stop.is_cancelled() {
         return Err(Status::unavailable("this node is stopping"));
     }
-    shared.group.published_status().not_ready_because.map_or(Ok(()), |why| Err(Status::unavailable(why)))
+    shared.group.status().not_ready_because.map_or(Ok(()), |why| Err(Status::unavailable(why)))
 }

@@ -10,18 +10,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use agora_customer::CustomerDb;
 use agora_group::{Answer, Failure};
 use agora_ledger::Ledger;
-use agora_machine::StateMachine;
+use agora_machine::{Sender, StateMachine};
 use agora_net::Caller;
+use agora_product::ProductDb;
 use agora_proto::database::{self, Call, Reply, call, failure};
-use agora_proto::internal::{CallMessage, unknown_call_response};
-use agora_proto::ledger;
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::shop::Wanted;
 use agora_proto::v1::{customer, product};
-use agora_recorder::calls::{Serving, database_label};
-use agora_telemetry::Span;
+use agora_proto::{CallMessage, ledger, unknown_call_response};
+use agora_runtime::recorder::calls::{Serving, database_label};
+use agora_runtime::telemetry::Span;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::FuturesUnordered;
@@ -33,7 +34,7 @@ use super::Shared;
 use super::admission::Permit;
 use super::gate::Pass;
 use super::meter::Measurement;
-use crate::access::authorize_command;
+use crate::access::authorize_call;
 
 /// The most calls read before polling for replies again.
 const READ_BATCH: usize = 128;
@@ -192,22 +193,20 @@ fn start_call(
     if bytes.len() > COMMAND_BYTES {
         return Err(Failure::Malformed(format!("{} bytes, but the limit is {COMMAND_BYTES}", bytes.len())));
     }
-    let is_unknown = match shared.options.database {
-        "customer" if is_command => customer::Command::is_unknown_call(&bytes),
-        "customer" => customer::Query::is_unknown_call(&bytes),
-        "product" if is_command => product::Command::is_unknown_call(&bytes),
-        "product" => product::Query::is_unknown_call(&bytes),
-        "financial" if is_command => ledger::Command::is_unknown_call(&bytes),
-        "financial" => ledger::Query::is_unknown_call(&bytes),
-        _ => false,
+    type Ask<T> = fn(&[u8]) -> T;
+    let (is_unknown, sender): (Ask<bool>, Ask<Sender>) = match (shared.options.database, is_command) {
+        ("customer", true) => (customer::Command::is_unknown_call, CustomerDb::command_sender),
+        ("customer", false) => (customer::Query::is_unknown_call, CustomerDb::query_sender),
+        ("product", true) => (product::Command::is_unknown_call, ProductDb::command_sender),
+        ("product", false) => (product::Query::is_unknown_call, ProductDb::query_sender),
+        (_, true) => (ledger::Command::is_unknown_call, Ledger::command_sender),
+        (_, false) => (ledger::Query::is_unknown_call, Ledger::query_sender),
     };
-    if is_unknown {
+    if is_unknown(&bytes) {
         shared.meter.record(&measurement, &Err(Failure::Malformed("an unknown call".into())));
         return Ok(None);
     }
-    if is_command {
-        authorize_command(caller, shared.options.database, &bytes).map_err(Failure::Malformed)?;
-    }
+    authorize_call(caller, || sender(&bytes)).map_err(Failure::Malformed)?;
     let permit = if free > 0 { shared.admission.try_admit(bytes.len()) } else { None };
     let Some(permit) = permit else {
         shared.meter.record(&measurement, &Err(Failure::overloaded()));

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agora_group::internal::{GroupStatus, Protocol};
-use agora_group::{Failure, Members};
+use agora_group::{Failure, GroupStatus, Members, Protocol};
 use agora_machine::{CLUSTER_VERSION, Summary};
 use agora_proto::database::{
     BroadcastStatus, MovedMember, RaftMember, RaftStatus, StatusReply, StatusRequest, SystemStatus,
@@ -18,7 +17,7 @@ pub(super) async fn status(shared: &Shared, request: StatusRequest) -> Result<St
     let disk = Arc::clone(&shared.options.disk);
     let disk = tokio::task::spawn_blocking(move || disk());
     let disk = disk.await.map_err(|_| Status::unavailable("this node is stopping"))?;
-    let status = shared.group.published_status();
+    let status = shared.group.status();
     let names = known_names(&shared.group.members(), &shared.options.members);
     let mut reply = describe(&status, &names);
     reply.node.clone_from(&shared.options.node);

@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 use agora_group::{Failure, GroupHandle};
 use agora_identity::SHRUNK_MEMBERS_MIN;
 use agora_identity::advice::STARTING;
-use agora_identity_wire::{Wire, satisfies};
+use agora_identity::wire::{Wire, satisfies};
 use agora_proto::alarm::Kind;
-use agora_proto::message;
 use agora_proto::shop::{Description, Identity, Standing, Store, Wanted};
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -34,8 +33,11 @@ struct Shared {
 impl Guard {
     pub fn new(store: agora_identity::Store, group: GroupHandle) -> Guard {
         group.alarms().set_unjudged(true);
-        let description =
-            watch::Sender::new(message!(Description { store: store.to_wire(), why: STARTING.into() }));
+        let description = watch::Sender::new(Description {
+            store: store.to_wire(),
+            why: STARTING.into(),
+            ..Default::default()
+        });
         Guard(Arc::new(Shared {
             group,
             description,
@@ -111,7 +113,7 @@ impl Guard {
         // A ledger of one has no other member to fail over to.
         let is_ledger = self.0.description.borrow().store() == Store::Financial;
         let is_awaited = is_ledger && self.0.started.elapsed() < HOLD_MAX;
-        if let Some(why) = self.0.group.published_status().not_ready_because.filter(|_| !is_awaited) {
+        if let Some(why) = self.0.group.status().not_ready_because.filter(|_| !is_awaited) {
             return Err(Failure::Unavailable(why));
         }
         let is_final = |own: &Description| match own.standing() {
@@ -127,7 +129,7 @@ impl Guard {
     }
 
     /// Why the node turns its callers away. A waiting group that knows of no shop, and that none has called, does not.
-    pub fn refuses_because(&self) -> Option<String> {
+    pub(crate) fn refuses_because(&self) -> Option<String> {
         let own = self.0.description.borrow();
         let is_alone = own.record.is_none() && !self.0.is_needed.load(Ordering::Relaxed);
         let serves = own.standing() == Standing::Serving || own.standing() == Standing::Waiting && is_alone;
@@ -145,7 +147,7 @@ impl Guard {
     }
 
     /// Whether an admitted call goes past the group's alarm. No alarm but that of a foreign ledger allows it.
-    pub fn is_rebuild(&self, wanted: Wanted) -> bool {
+    pub(crate) fn is_rebuild(&self, wanted: Wanted) -> bool {
         let is_harmless = |kind| matches!(kind, Kind::Foreign | Kind::NoRoom);
         matches!(wanted, Wanted::Rebuild(_))
             && self.0.group.alarms().list().iter().all(|it| is_harmless(it.kind()))

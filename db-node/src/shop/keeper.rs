@@ -8,11 +8,11 @@ use std::time::Duration;
 use agora_group::{Failure, GroupHandle};
 use agora_identity::advice::{self, Advice};
 use agora_identity::node::{self, Judgement, Verdict};
+use agora_identity::wire::Wire;
 use agora_identity::{Change, Description, FIRST_VERSION, Gossip, Record, Report, Standing, Store};
-use agora_identity_wire::Wire;
-use agora_machine::internal::shop_command;
+use agora_machine::shop_command;
 use agora_net::{Credentials, Dialer};
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use futures::future::{Either, join, join_all, select};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -183,11 +183,8 @@ impl Keeper {
         if self.is_refused() {
             return;
         }
-        let hear = |store, answer| match answer {
+        let hear = |answer| match answer {
             Answer::Report(report) => self.hear(*report),
-            Answer::Unsupported if store == own.group.store.partner() => {
-                self.gossip.lock().is_partner_mute = true
-            }
             Answer::TlsRefusal if own.group.store == Store::Ledger && own.group.members.len() == 1 => {
                 self.gossip.lock().is_partner_mute = true;
                 *self.refused.lock() = Some(self.dialer.generation());

@@ -7,8 +7,8 @@ use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use agora_identity::wire::Wire;
 use agora_identity::{Description, NAMES_MAX, Report, Store};
-use agora_identity_wire::Wire;
 use agora_net::{Dialer, HostPort, is_tls_refusal};
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Note};
@@ -42,7 +42,7 @@ pub(super) fn parse(message: &Note) -> Option<Report> {
 /// What a node has answered.
 pub(super) enum Answer {
     Report(Box<Report>),
-    /// Its build lacks the service.
+    /// It lacks the service, as another payment service does.
     Unsupported,
     TlsRefusal,
     Nothing,
@@ -64,7 +64,7 @@ impl OtherStore {
     }
 
     /// Whether it has nodes in the cluster file, and none of them answers.
-    pub async fn is_unreachable(&self, own: &Report) -> bool {
+    pub(crate) async fn is_unreachable(&self, own: &Report) -> bool {
         let asked: FuturesUnordered<_> = (0..self.nodes.len()).map(|index| self.ask(index, own)).collect();
         let is_answer = |answer| ready(matches!(answer, Answer::Report(_) | Answer::Unsupported));
         !self.nodes.is_empty() && !asked.any(is_answer).await
@@ -72,7 +72,7 @@ impl OtherStore {
 
     /// Sends `own`, until a node with a quorum confirms the shop. Returns whether one has. A new node asks all at once;
     /// from then on, one call is enough in a sound shop.
-    pub async fn exchange(&self, own: &Report, hear: &(dyn Fn(Store, Answer) + Sync)) -> bool {
+    pub async fn exchange(&self, own: &Report, hear: &(dyn Fn(Answer) + Sync)) -> bool {
         let preferred = self.preferred.swap(usize::MAX, Ordering::Relaxed);
         let ask = |index| async move {
             if preferred != index && preferred != usize::MAX {
@@ -83,7 +83,7 @@ impl OtherStore {
         let mut asked: FuturesUnordered<_> = (0..self.nodes.len()).map(ask).collect();
         while let Some((index, answer)) = asked.next().await {
             let confirms = matches!(&answer, Answer::Report(report) if report.confirms(own));
-            hear(self.store, answer);
+            hear(answer);
             if confirms {
                 self.preferred.store(index, Ordering::Relaxed);
                 return true;

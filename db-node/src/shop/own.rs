@@ -3,12 +3,11 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_group::internal::Peers;
+use agora_group::{GroupHandle, Peers};
+use agora_identity::wire::Wire;
 use agora_identity::{
     ClusterId, FIRST_VERSION, Generation, Group, NAMES_MAX, RECORD_VERSION, Report, State, Store,
 };
-use agora_identity_wire::Wire;
 use agora_proto::common::Role;
 use agora_proto::ledger;
 use agora_proto::v1::{customer, product};

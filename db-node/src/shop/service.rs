@@ -5,10 +5,9 @@ use std::sync::Arc;
 use agora_group::Seed;
 use agora_identity::advice::{self, Advice};
 use agora_identity::node::{self, Obstacle, Verdict};
+use agora_identity::wire::Wire;
 use agora_identity::{Change, Generation, Report, Store};
-use agora_identity_wire::Wire;
 use agora_net::{Caller, CertRole};
-use agora_proto::message;
 use agora_proto::shop::shop_server::{Shop, ShopServer};
 use agora_proto::shop::{DescribeRequest, Description, Note, RecoverReply, RecoverRequest, Standing};
 use tokio::sync::Semaphore;
@@ -114,6 +113,6 @@ impl Shop for ShopService {
         let _permit =
             self.recoveries.try_acquire().map_err(|_| Status::unavailable("a recovery is in progress"))?;
         let verdict = self.keeper.recover(request.into_inner()).await?;
-        Ok(Response::new(message!(RecoverReply { was_serving: verdict == Verdict::Serving })))
+        Ok(Response::new(RecoverReply { was_serving: verdict == Verdict::Serving }))
     }
 }

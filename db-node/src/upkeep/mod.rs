@@ -5,10 +5,9 @@ mod scrub;
 
 use std::time::Duration;
 
-use agora_group::GroupHandle;
-use agora_group::internal::spawn;
-use agora_process::internal::ClusterConfig;
+use agora_group::{GroupHandle, spawn};
 use agora_proto::alarm::Kind as AlarmKind;
+use agora_runtime::ClusterConfig;
 use agora_storage::Directory;
 use futures::FutureExt;
 use futures::future::join;

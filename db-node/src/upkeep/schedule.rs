@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, Role};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schedule {

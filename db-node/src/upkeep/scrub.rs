@@ -5,9 +5,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use agora_customer::internal::PERSONAL_HISTORY;
-use agora_group::internal::StoreStep;
-use agora_group::wall_clock_ms;
+use agora_customer::PERSONAL_HISTORY;
+use agora_group::{StoreStep, wall_clock_ms};
 use anyhow::{Context, ensure};
 use metrics::{counter, gauge};
 use tokio::sync::oneshot;

@@ -139,13 +139,11 @@ impl Directory {
     }
 
     /// Why the directory is marked as corrupt, if it is. It does no I/O.
-    #[doc(hidden)]
     pub fn damage(&self) -> Option<String> {
         self.state.damage()
     }
 
     /// Marks a directory durably if it failed to open because of corruption. Blocks.
-    #[doc(hidden)]
     pub fn mark_unopened(path: &Path, error: &StorageError) -> Result<(), StorageError> {
         let condition = Condition::temporary(path);
         condition.note_damage(error);
@@ -154,7 +152,6 @@ impl Directory {
 
     /// The corruption that has kept a directory from opening, if any. A node's stores without an identity file count,
     /// although the error can't say whose they are. Blocks.
-    #[doc(hidden)]
     pub fn damage_of_unopened(path: &Path, error: Option<&StorageError>) -> Option<String> {
         let is_state = |entry: fs::DirEntry| entry.file_name().to_string_lossy().starts_with(STATE_PREFIX);
         let has_stores =
@@ -166,13 +163,11 @@ impl Directory {
     }
 
     /// Makes the mark durable, if there is one. The stores set it only in memory.
-    #[doc(hidden)]
     pub fn save_mark(&self) -> Result<(), StorageError> {
         self.state.lock().condition.save_mark()
     }
 
     /// Whether the directory, or one of its stores, was deleted, moved or swapped since it was opened. Blocks.
-    #[doc(hidden)]
     pub fn is_deleted(&self) -> bool {
         self.log.require_files();
         self.state.require_files();

@@ -128,7 +128,6 @@ pub(crate) fn is_undecodable(error: &std::io::Error) -> bool {
 impl StorageError {
     /// The remedies for an unusable data directory, to append to this error's message. Empty if the message has them
     /// already, or if the disk is full, which leaves the data intact.
-    #[doc(hidden)]
     pub fn remedies(&self) -> &'static str {
         match self {
             Self::NotADataDirectory { .. } | Self::Damaged { .. } | Self::Database { .. } => "",
@@ -145,7 +144,6 @@ impl StorageError {
     }
 
     /// The corruption that this error shows, if any.
-    #[doc(hidden)]
     pub fn damage(&self) -> Option<String> {
         if let StorageError::Damaged { what, .. } = self { Some(what.clone()) } else { None }
     }

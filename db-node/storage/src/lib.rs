@@ -25,7 +25,6 @@
 //! This crate knows nothing of replication or the marketplace. All functions block, so async callers use a
 //! dedicated thread.
 
-mod compat;
 mod condition;
 mod database;
 mod directory;
@@ -45,20 +44,13 @@ mod sync_window;
 mod uncached;
 
 pub use directory::Directory;
-pub use error::StorageError;
-pub use free_space::{disk_space, make_sure_of_room};
+pub use error::{REMEDIES, StorageError};
+pub use free_space::{check_room, disk_space, make_sure_of_room};
 pub use history::{HistoryDb, HistoryReader, copy_histories};
 pub use identity::{DiskId, Identity};
 pub use large_file::LargeFile;
 pub use log::{Log, LogBatch, Medium};
+pub use names::GROUP_ID;
+pub use repairs::Repair;
 pub use state::{Block, Compaction, HISTORY_CACHE_BYTES, KeyValue, StagedState, StateStore};
 pub use sync::syncs;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::error::REMEDIES;
-    pub use crate::free_space::check_room;
-    pub use crate::names::GROUP_ID;
-    pub use crate::repairs::Repair;
-}

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database};
 use agora_proto::common::{Idempotency, Role as UserRole};
-use agora_proto::customer;
+use agora_proto::v1::customer;
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;

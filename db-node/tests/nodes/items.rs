@@ -2,7 +2,7 @@
 
 use agora_db_client::{Database, Product};
 use agora_proto::common::ItemId;
-use agora_proto::product;
+use agora_proto::v1::product;
 
 use super::accounts::idempotency;
 use super::deadline;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use agora_process::Role;
+use agora_runtime::Role;
 
 use super::Nodes;
 

@@ -29,8 +29,8 @@ impl Links {
         for (from, node) in members.iter().enumerate() {
             let mut seen = nodes.file.clone();
             for (to, peer) in members.iter().enumerate().filter(|(to, _)| *to != from) {
-                let relay = Relay::start(from, to, peer.address).await;
-                seen.product[to].address = relay.address;
+                let relay = Relay::start(from, to, peer.address.to_string().parse().unwrap()).await;
+                seen.product[to].address = relay.address.into();
                 network.relays.push(relay);
             }
             nodes.set_cluster_file(&node.name, &seen);

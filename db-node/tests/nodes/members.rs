@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use agora_process::Role;
 use agora_proto::alarm::alarms_client::AlarmsClient;
 use agora_proto::alarm::{Kind, ListRequest};
+use agora_runtime::Role;
 use futures::future::join_all;
 use tonic::transport::Endpoint;
 
@@ -51,7 +51,7 @@ impl Members {
     }
 
     pub async fn alarm(&self, member: usize, kind: Kind) -> Option<String> {
-        let address = self.nodes.file.find(self.role, &self.names[member]).unwrap().1;
+        let address = &self.nodes.file.find(self.role, &self.names[member]).unwrap().1.address;
         let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.ok()?;
         let alarms = AlarmsClient::new(channel).list(ListRequest::default()).await.ok()?.into_inner().alarms;
         alarms.into_iter().find(|alarm| alarm.kind() == kind).map(|alarm| alarm.detail)

@@ -4,16 +4,14 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use agora_db_client::{Customer, Database, Options, Product};
-use agora_process::{ClusterFile, Endpoint, FreePorts, LogStore, Role, allocator_setting, standard_cluster};
-use agora_proto::database::StatusReply;
 use agora_proto::database::database_client::DatabaseClient;
-use agora_proto::database::{BroadcastStatus, StatusRequest, status_reply};
+use agora_proto::database::{BroadcastStatus, StatusReply, StatusRequest, status_reply};
+use agora_runtime::{ClusterConfig, Endpoint, FreePorts, LogStore, Role, allocator_setting};
 use tempfile::TempDir;
 use tonic::transport::Endpoint as Address;
 
@@ -46,7 +44,7 @@ pub fn chosen_log() -> Option<LogStore> {
 
 pub struct Nodes {
     root: TempDir,
-    pub file: ClusterFile,
+    pub file: ClusterConfig,
     running: BTreeMap<String, Child>,
     _ports: FreePorts,
 }
@@ -56,10 +54,10 @@ impl Nodes {
         Nodes::with(customer, product, |_| {})
     }
 
-    pub fn with(customer: usize, product: usize, change: impl FnOnce(&mut ClusterFile)) -> Nodes {
+    pub fn with(customer: usize, product: usize, change: impl FnOnce(&mut ClusterConfig)) -> Nodes {
         let root = tempfile::tempdir().unwrap();
         let mut ports = FreePorts::claim(19).unwrap();
-        let mut file = standard_cluster(root.path().join("data"), || ports.next().unwrap());
+        let mut file = ClusterConfig::standard(root.path().join("data"), || ports.next().unwrap().into());
         file.customer.truncate(customer);
         file.product.truncate(product);
         file.log.product = chosen_log().unwrap_or_default();
@@ -83,13 +81,13 @@ impl Nodes {
 
     /// Sets a product node's WAL backend for its next start.
     pub fn set_log_store(&self, name: &str, store: LogStore) {
-        let mut file = ClusterFile::read(&self.config_of(name)).unwrap();
+        let mut file = ClusterConfig::read(&self.config_of(name)).unwrap();
         file.log.product = store;
         self.set_cluster_file(name, &file);
     }
 
     /// Overrides a node's cluster file for its next start.
-    pub fn set_cluster_file(&self, name: &str, file: &ClusterFile) {
+    pub fn set_cluster_file(&self, name: &str, file: &ClusterConfig) {
         std::fs::write(self.own_config(name), file.to_toml().unwrap()).unwrap();
     }
 
@@ -221,22 +219,22 @@ impl Nodes {
         self.command(role, name).output().unwrap()
     }
 
-    pub fn addresses(members: &[Endpoint]) -> Vec<(String, SocketAddr)> {
-        members.iter().map(|member| (member.name.clone(), member.address)).collect()
+    pub fn addresses(members: &[Endpoint]) -> Vec<(String, agora_net::HostPort)> {
+        members.iter().map(|member| (member.name.clone(), member.address.clone())).collect()
     }
 
     pub fn customer(&self) -> Database<Customer> {
-        Database::connect(Self::addresses(&self.file.customer), Options::default()).patient()
+        Database::new(Self::addresses(&self.file.customer), Options::default(), Default::default()).patient()
     }
 
     pub fn product(&self) -> Database<Product> {
-        Database::connect(Self::addresses(&self.file.product), Options::default()).patient()
+        Database::new(Self::addresses(&self.file.product), Options::default(), Default::default()).patient()
     }
 
     /// A node's status, or `None` if it is down or refuses the call. It must not be paused.
     pub async fn status(&self, name: &str, checksum: bool) -> Option<StatusReply> {
         let (role, _) = self.members().into_iter().find(|(_, member)| member == name)?;
-        let address = self.file.find(role, name).unwrap().1;
+        let address = &self.file.find(role, name).unwrap().1.address;
         let request = async {
             let endpoint = Address::from_shared(format!("http://{address}")).ok()?;
             let mut client = DatabaseClient::new(endpoint.connect().await.ok()?);

@@ -10,7 +10,7 @@ use agora_machine::Malformed;
 use agora_proto::database::database_client::DatabaseClient;
 use bytes::Bytes;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
@@ -38,9 +38,13 @@ impl Scripted {
         let (commands_in, commands) = mpsc::channel(1000);
         let (queries_in, queries) = mpsc::channel(1000);
         let status = GroupStatus { applied: 7, last: 8, first: 1, committed: 7, ..GroupStatus::default() };
-        let (_, status) = watch::channel(status);
-        let group =
-            GroupHandle::new(check, commands_in, queries_in, status, Arc::new(|at| (at.max(7), 0xabc)));
+        let group = GroupHandle::new(
+            check,
+            commands_in,
+            queries_in,
+            Arc::new(move || status.clone()),
+            Arc::new(|at| (at.max(7), 0xabc)),
+        );
         let options = ServiceOptions {
             node: "customer-1".into(),
             database: "customer",

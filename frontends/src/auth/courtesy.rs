@@ -21,7 +21,7 @@ pub struct Courtesy {
 
 impl Courtesy {
     /// How long a thread should rest after a hash that took this long. `in_flight` counts that hash too.
-    pub fn pause_after(&self, took: Duration, in_flight: usize) -> Duration {
+    pub(crate) fn pause_after(&self, took: Duration, in_flight: usize) -> Duration {
         let mut known = self.fastest.lock();
         let fastest = known.map_or(took, |fastest| fastest.min(took));
         *known = Some(fastest);

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::signing_keys;
-use agora_proto::common::Code;
-use agora_proto::v1::customer::{SigningKey, SigningKeys, command};
+use agora_db_client::signing_keys;
+use agora_proto::v1::customer::{SigningKey, command};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
@@ -44,11 +43,7 @@ impl KeyCache {
     /// Reads the keys linearizably, and creates the first one.
     pub async fn fetch(&self, databases: &Databases, deadline: Instant) -> Result<Arc<KeySet>, Problem> {
         let started = Instant::now();
-        let mut stored = match signing_keys(&databases.customer, deadline).boxed().await? {
-            // The node predates rotation, so there is at most one key.
-            Err(refusal) if refusal.code() == Code::Unavailable => SigningKeys::default(),
-            stored => stored?,
-        };
+        let mut stored = signing_keys(&databases.customer, deadline).boxed().await??;
         if stored.current.is_none() {
             stored.current = Some(get_or_create(databases, deadline).await?);
         }

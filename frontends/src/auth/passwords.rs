@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use agora_proto::credential::prepare_password;
 use agora_proto::key_hash;
+use agora_runtime::http::{Client, ConcurrencyLimit, Permit};
 use argon2::password_hash::{
     Error as HashError, Ident, Output, ParamsString, PasswordHash, Salt, SaltString,
 };
@@ -26,8 +27,6 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::auth::courtesy::Courtesy;
-use crate::limits::concurrency::{ConcurrencyLimit, Permit};
-use crate::limits::rate::Client;
 use crate::problem::Problem;
 
 /// 7 MiB, five passes and one lane is one of OWASP's five equivalent settings. It takes half as long as 19
@@ -53,7 +52,7 @@ impl Password {
     }
 
     /// The length after normalization.
-    pub fn char_count(&self) -> usize {
+    pub(crate) fn char_count(&self) -> usize {
         prepare_password(&self.0).chars().count()
     }
 }
@@ -134,7 +133,7 @@ impl Passwords {
     ///
     /// # Errors
     /// `unavailable`: the queue is full or too slow.
-    pub async fn prove(
+    pub(crate) async fn prove(
         &self,
         address: Client,
         password: Password,

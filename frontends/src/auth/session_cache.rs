@@ -56,7 +56,7 @@ impl SessionCache {
     }
 
     /// Remembers the items in the cart of a session that is cached.
-    pub fn note_cart(&self, session: &Token, items: &[ItemId]) {
+    pub(crate) fn note_cart(&self, session: &Token, items: &[ItemId]) {
         let (session, mut cache) = (session.hash(), self.0.lock());
         if let Some(known) = cache.get_mut(&session) {
             known.cart = (1..=CART_ITEMS_MAX).contains(&items.len()).then(|| items.into());

@@ -24,7 +24,7 @@ impl Token {
     }
 
     /// The token of one login. Password and key alone would give a revoked token again when the key is reused.
-    pub fn with_nonce(secret: [u8; 16], nonce: &[u8]) -> Self {
+    pub(crate) fn with_nonce(secret: [u8; 16], nonce: &[u8]) -> Self {
         let digest = key_hash(&[b"login", &secret, nonce]);
         Token::of(std::array::from_fn(|at| digest[at]))
     }
@@ -35,7 +35,7 @@ impl Token {
     }
 
     /// The plaintext, for the login response only.
-    pub fn reveal(&self) -> String {
+    pub(crate) fn reveal(&self) -> String {
         self.0.to_string()
     }
 }

@@ -7,17 +7,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_db_client::Database;
-use agora_db_client::internal::Customer;
+use agora_db_client::{Customer, Database};
 use agora_proto::common::Code;
 use agora_proto::news::Notice;
+use agora_runtime::http::{Client, ConcurrencyLimit, Permit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::concurrency::{ConcurrencyLimit, Permit};
-use crate::limits::rate::Client;
 use crate::problem::Problem;
 
 /// How many woken listeners read at once. A notice about all would otherwise crowd out other calls at the database.
@@ -159,7 +157,6 @@ impl Drop for Listener {
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::message;
 
     use super::*;
 
@@ -183,11 +180,11 @@ mod tests {
             let [first, second] = &mut listeners;
             [first.wait(Instant::now()).await, second.wait(Instant::now()).await]
         };
-        (0..3).for_each(|_| all.ring(&message!(Notice { subjects: vec![1, 7] })));
+        (0..3).for_each(|_| all.ring(&Notice { subjects: vec![1, 7], ..Default::default() }));
         assert_eq!(woken().await, [Woken::News, Woken::TimeIsUp]);
         all.ring(&Notice::default());
         assert_eq!(woken().await, [Woken::TimeIsUp; 2]);
-        all.ring(&message!(Notice { is_about_all: true }));
+        all.ring(&Notice { is_about_all: true, ..Default::default() });
         assert_eq!(woken().await, [Woken::News; 2]);
         all.closed.cancel();
         assert_eq!(woken().await, [Woken::Closed; 2]);

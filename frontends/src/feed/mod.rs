@@ -5,7 +5,6 @@
 
 pub mod listeners;
 
-use agora_proto::message;
 use agora_proto::v1::customer::list_events::Start;
 use agora_proto::v1::customer::{EventPage, ListEvents, query, response};
 
@@ -24,7 +23,7 @@ pub async fn read(
     start: Option<Start>,
     limit: u32,
 ) -> Result<EventPage, Problem> {
-    let query = query::Body::ListEvents(message!(ListEvents { token_hash: token.hash(), limit, start }));
+    let query = query::Body::ListEvents(ListEvents { token_hash: token.hash(), limit, start });
     match context.databases.query_customer(context.deadline, query).await? {
         response::Body::CursorExpired(expired) => Err(Problem::cursor_expired(&expired.why)),
         page => Ok(expected!(customer::EventPage, page)?),

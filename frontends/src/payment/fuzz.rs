@@ -1,7 +1,8 @@
 //! The client's half of the `soap` fuzz target.
 
+use agora_proto::soap;
+
 use super::{boolean, read_reply};
-use crate::financial::soap;
 
 /// Returns whether the message is a fault or a reply to some operation.
 pub fn fuzz_soap_reply(message: &[u8]) -> bool {

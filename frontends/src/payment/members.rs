@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use agora_process::DATABASE_NODES_MAX;
+use agora_proto::financial::Member;
+use agora_runtime::DATABASE_NODES_MAX;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::PaymentError;
-use crate::financial::Member;
 
 /// The next member is asked too after this many times the usual latency, so that overload causes few hedges.
 const HEDGE_FACTOR: u32 = 4;

@@ -14,18 +14,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
 use agora_proto::shop::{self, Wanted};
 use agora_proto::{Cents, key_hash};
-use agora_recorder::{To, calls};
-use agora_telemetry::{Span, TRACEPARENT};
+use agora_runtime::recorder::{To, calls};
+use agora_runtime::telemetry::{Span, TRACEPARENT};
+use agora_runtime::{ClusterConfig, Role};
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder, StatusCode};
 
-use crate::financial::xml::Element;
-use crate::financial::{MEMBERS_PATH, last_four, soap};
+use agora_proto::card::last_four;
+use agora_proto::financial::MEMBERS_PATH;
+use agora_proto::soap::{self, Element};
 use members::Members;
 
 /// A payment card. `Debug` redacts it, to keep it out of logs.
@@ -151,8 +151,7 @@ impl PaymentClient {
     ///
     /// # Errors
     /// The HTTP client can't be set up.
-    #[doc(hidden)]
-    pub fn for_config(
+    pub fn for_cluster(
         config: &ClusterConfig,
         timeouts: PaymentTimeouts,
         dialer: &Dialer,

@@ -1,7 +1,6 @@
 //! Turns a committed reservation into the commands that record the purchase.
 
 use agora_proto::limits::COMMAND_BYTES;
-use agora_proto::message;
 use agora_proto::v1::customer::{CompleteOrder, CompletePurchase, LineDetails, PurchaseLine};
 use agora_proto::v1::product::{Details, Reservation, ReservedLine};
 use prost::Message;
@@ -19,7 +18,7 @@ pub struct Completion {
 impl Completion {
     pub fn new(sold: Reservation, details: Vec<Details>) -> Self {
         let details = sold.lines.iter().zip(details).map(|(line, Details { sku, title, image_url, .. })| {
-            message!(LineDetails { item: line.item, sku, title, image_url })
+            LineDetails { item: line.item, sku, title, image_url }
         });
         let details = details.collect();
         let Reservation { purchase_id, lines, total_cents, authorization_id, .. } = sold;
@@ -30,25 +29,23 @@ impl Completion {
         }
     }
 
-    /// One command, unless a large cart's details exceed the limit on its size. The last one completes the purchase.
-    /// None without details.
-    pub fn orders(&self) -> Vec<CompleteOrder> {
+    /// The commands with details that do not fit into the last one, as in a large cart, and that one, which completes
+    /// the purchase.
+    pub fn orders(&self) -> (Vec<CompleteOrder>, CompleteOrder) {
         let room = COMMAND_BYTES.saturating_sub(self.purchase.encoded_len() + FRAMING_BYTES);
-        let (mut orders, mut left) = (Vec::<CompleteOrder>::new(), 0);
+        let (mut orders, mut part, mut left) = (Vec::new(), Vec::new(), room);
         for details in &self.details {
             if left < details.encoded_len() {
                 let purchase_id = self.purchase.purchase_id.clone();
                 let purchase = Some(CompletePurchase { purchase_id, ..CompletePurchase::default() });
-                orders.push(message!(CompleteOrder { purchase, has_more: true }));
+                orders.push(CompleteOrder { purchase, details: std::mem::take(&mut part), has_more: true });
                 left = room;
             }
             left = left.saturating_sub(details.encoded_len());
-            orders.last_mut().into_iter().for_each(|order| order.details.push(details.clone()));
+            part.push(details.clone());
         }
-        if let Some(last) = orders.last_mut() {
-            (last.purchase, last.has_more) = (Some(self.purchase.clone()), false);
-        }
-        orders
+        let last = CompleteOrder { purchase: Some(self.purchase.clone()), details: part, has_more: false };
+        (orders, last)
     }
 }
 
@@ -82,9 +79,12 @@ mod tests {
             let sold =
                 Reservation { lines: (0..CART_LINES as u64).map(line).collect(), ..Reservation::default() };
             let (sku, title, image_url) = (text(SKU_CHARS), text(TITLE_CHARS), text(image_chars));
-            let completion =
-                Completion::new(sold, vec![message!(Details { sku, title, image_url }); CART_LINES]);
-            let orders = completion.orders();
+            let completion = Completion::new(
+                sold,
+                vec![Details { sku, title, image_url, ..Default::default() }; CART_LINES],
+            );
+            let (mut orders, last) = completion.orders();
+            orders.push(last);
             assert_eq!(orders.len() > 1, is_split);
             assert!(orders.iter().flat_map(|order| &order.details).eq(&completion.details));
             assert_eq!(orders.iter().position(|order| !order.has_more), Some(orders.len() - 1));

@@ -12,10 +12,11 @@ use std::time::{Duration, Instant};
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::PURCHASES_CLAIMED;
-use agora_proto::v1::customer::{
-    ClaimPurchases, GetUnfinished, Purchase, Refund, RefundStep, command::Body as Command,
-    query::Body as Query, response::Body as Response,
-};
+use agora_proto::v1::customer::command::Body as Command;
+use agora_proto::v1::customer::query::Body as Query;
+use agora_proto::v1::customer::response::Body as Response;
+use agora_proto::v1::customer::{ClaimPurchases, GetUnfinished, Purchase, Refund, RefundStep};
+use agora_runtime::crash;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -24,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::crash;
 use crate::databases::{Failure, expected};
 use crate::purchase::gc;
 use crate::purchase::refund::RefundSteps;

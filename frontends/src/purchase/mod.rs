@@ -31,14 +31,13 @@ mod run;
 mod steps;
 
 use agora_proto::common::Code;
-use agora_proto::message;
 use agora_proto::v1::customer::{self, BeginOrder, BeginPurchase, Checkout, GetPurchase, PurchaseState};
+use agora_runtime::crash;
 use bytes::Bytes;
 use prost::Message;
 use uuid::Builder;
 
 use crate::app::Context;
-use crate::crash;
 use crate::databases::{Failure, Keyed, expected};
 use crate::problem::Problem;
 pub use run::Order;
@@ -83,7 +82,6 @@ async fn replay(context: &Context, purchase: customer::Purchase) -> Result<Ended
         customer::query::Body::GetPurchaseDetails(GetPurchase { purchase_id: purchase.purchase_id.clone() });
     match context.databases.patient().query_customer(context.deadline, query).await {
         Ok(found) => Ok(Ended { purchase, details: expected!(customer::PurchaseDetails, found)?.lines }),
-        Err(Failure::UnknownCall(_)) => Ok(purchase.into()),
         // Any other error would tell the buyer that nothing was bought.
         Err(_) => Err(Problem::outcome_unknown()),
     }
@@ -95,11 +93,12 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
     let command = BeginPurchase {
         token_hash: order.caller.token.hash(),
         purchase_id: Bytes::copy_from_slice(id.as_bytes()),
-        only_go_on: order.obstacle.is_some(),
+        resume_only: order.obstacle.is_some(),
     };
     let key = order.key.bytes();
     let mut begun = send(context, order, keyed(order, attempt, order.card.mark(key)), command.clone()).await;
-    // A retry across the upgrade from 70edfea must get its first answer, or the buyer would pay again with a new key.
+    // The first release stored other fingerprints. A retry must get its first answer from those too,
+    // or the buyer would pay again with a new key.
     if matches!(&begun, Err(Failure::Refused(refusal)) if refusal.code() == Code::IdempotencyKeyReused) {
         // Query first, so that no new legacy mark reaches the WAL.
         let legacy = keyed(order, attempt, order.card.legacy_mark(key));
@@ -119,31 +118,22 @@ async fn begin(context: &Context, order: &Order, attempt: u8) -> Result<customer
     }
 }
 
-/// Sends the oldest command that can express the order, so that it works at as many cluster versions as possible.
 async fn send(
     context: &Context,
     order: &Order,
     keyed: Keyed,
     begin: BeginPurchase,
 ) -> Result<customer::response::Body, Failure> {
-    let with_address = |begin| message!(BeginOrder { purchase: Some(begin), ship_to: order.ship_to.clone() });
-    let command = match preconditions(order) {
-        Some(mut checkout) => {
-            checkout.order = Some(with_address(begin));
-            customer::command::Body::Checkout(checkout)
-        }
-        None if order.ship_to.is_some() => customer::command::Body::BeginOrder(with_address(begin)),
-        None => customer::command::Body::BeginPurchase(begin),
-    };
-    context.execute_as(&order.caller, keyed, command).await
+    let begin = BeginOrder { purchase: Some(begin), ship_to: order.ship_to.clone() };
+    let checkout = Checkout { order: Some(begin), ..preconditions(order) };
+    context.execute_as(&order.caller, keyed, customer::command::Body::Checkout(checkout)).await
 }
 
-/// What the customer database is to check before it begins the purchase, if anything.
-fn preconditions(order: &Order) -> Option<Checkout> {
+/// What the customer database is to check before it begins the purchase.
+fn preconditions(order: &Order) -> Checkout {
     let (expected_lines, expected_saved_version) =
         (order.expected_lines.clone(), order.expected_saved_version);
-    Some(message!(Checkout { expected_lines, expected_saved_version }))
-        .filter(|it| *it != Checkout::default())
+    Checkout { order: None, expected_lines, expected_saved_version }
 }
 
 fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
@@ -154,7 +144,7 @@ fn keyed(order: &Order, attempt: u8, card_mark: [u8; 2]) -> Keyed {
     request.extend(expected_total.iter().map(|total| &total[..]));
     let ship_to = order.ship_to.as_ref().map(Message::encode_to_vec);
     request.extend(ship_to.as_deref());
-    let preconditions = preconditions(order).as_ref().map(Message::encode_to_vec);
+    let preconditions = Some(preconditions(order).encode_to_vec()).filter(|encoded| !encoded.is_empty());
     request.extend(preconditions.iter().flat_map(|encoded| [&b"expecting"[..], encoded]));
     match attempt {
         0 => order.key.idempotency(scope, &request),

@@ -12,14 +12,14 @@
 
 use std::time::Instant;
 
+use agora_proto::Cents;
 use agora_proto::v1::customer::{self, AdvanceRefund, PurchaseLine, Refund, RefundStep};
 use agora_proto::v1::product::{self, ReturnLine};
-use agora_proto::{Cents, message};
+use agora_runtime::crash;
 use bytes::Bytes;
 
 use crate::app::App;
 use crate::bank::Bank;
-use crate::crash;
 use crate::databases::{Databases, Failure};
 use crate::payment::PaymentError;
 use crate::purchase::steps::{Backoff, SettleError, id_text, uuid};
@@ -43,18 +43,18 @@ impl RefundSteps {
     }
 
     /// The refund's id in the ledger.
-    pub fn id_text(&self) -> String {
-        agora_ledger::call::refund_id(&id_text(&self.purchase_id), self.line.item.unwrap_or_default())
+    pub(crate) fn id_text(&self) -> String {
+        agora_ledger::requests::refund_id(&id_text(&self.purchase_id), self.line.item.unwrap_or_default())
     }
 
     /// Records the return, which puts the units back on sale if they are to be restocked.
     pub async fn return_line(&self, deadline: Instant) -> Result<(), Failure> {
-        let line = message!(ReturnLine {
+        let line = ReturnLine {
             purchase_id: self.purchase_id.clone(),
             item: self.line.item,
             seller_id: self.line.seller_id,
             restocked: if self.restock { self.line.quantity } else { 0 },
-        });
+        };
         self.databases.change_product(deadline, None, product::command::Body::ReturnLine(line)).await?;
         self.crash_point("returned").await;
         self.record(RefundStep::Return, deadline).await?;
@@ -63,7 +63,7 @@ impl RefundSteps {
     }
 
     /// Pays the money back. A failure is logged, and left to a finisher.
-    pub async fn repay(&self, deadline: Instant) {
+    pub(crate) async fn repay(&self, deadline: Instant) {
         if let Err(error) = self.try_to_repay(deadline).await {
             tracing::warn!(refund = self.id_text(), stuck = %error, "a refund is still to be paid");
         }
@@ -91,16 +91,13 @@ impl RefundSteps {
     }
 
     async fn record(&self, done: RefundStep, deadline: Instant) -> Result<(), Failure> {
-        let advance = message!(AdvanceRefund {
-            purchase_id: self.purchase_id.clone(),
-            item: self.line.item,
-            done: done.into()
-        });
+        let advance =
+            AdvanceRefund { purchase_id: self.purchase_id.clone(), item: self.line.item, done: done.into() };
         let command = customer::command::Body::AdvanceRefund(advance);
         self.databases.change_customer(deadline, None, command).await.map(drop)
     }
 
-    pub async fn crash_point(&self, name: &'static str) {
+    pub(crate) async fn crash_point(&self, name: &'static str) {
         crash::point(name, uuid(&self.purchase_id)).await;
     }
 }

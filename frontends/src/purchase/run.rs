@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::Store;
+use agora_db_client::Store;
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::v1::customer::{self, Address, CartLines};
@@ -80,7 +80,7 @@ pub async fn run(context: &Context, order: &Order, purchase: customer::Purchase)
     })?;
     if !is_settled(&ended.purchase) {
         // Void in the background. If that fails, a finisher retries it.
-        let settle = agora_telemetry::in_current_trace(async move { steps.settle(deadline).await });
+        let settle = agora_runtime::telemetry::in_current_trace(async move { steps.settle(deadline).await });
         context.purchases.spawn(settle.boxed());
     }
     // The stored reason has no field for the service. It may also be that of a concurrent attempt.

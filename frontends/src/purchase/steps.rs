@@ -3,17 +3,17 @@
 use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
-use agora_proto::common::{Code, Refusal};
+use agora_proto::common::Refusal;
 use agora_proto::v1::customer::{self, AbortPurchase, LineDetails, PurchaseState, SettlePurchase};
 use agora_proto::v1::product::{
     self, CommitReservation, Details, ReleaseReservation, Reservation, ReservationState, Reserve, ReserveLine,
 };
+use agora_runtime::crash;
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::bank::Bank;
-use crate::crash;
 use crate::databases::{Databases, Failure, expected};
 use crate::payment::{Card, Payment, PaymentError};
 use crate::purchase::completion::Completion;
@@ -77,7 +77,7 @@ impl Steps {
     }
 
     /// The purchase id, which is also the payment's transaction id.
-    pub fn id_text(&self) -> String {
+    pub(crate) fn id_text(&self) -> String {
         id_text(&self.id)
     }
 
@@ -133,24 +133,19 @@ impl Steps {
     /// Records a committed purchase in the buyer's history.
     pub async fn complete(&self, (sold, details): Reserved, deadline: Instant) -> Result<Ended, Failure> {
         let completion = Completion::new(sold, details);
-        for order in completion.orders() {
-            let crash_point = if order.has_more { "described" } else { "completed" };
-            match self.customer(customer::command::Body::CompleteOrder(order), deadline, crash_point).await {
-                Ok(purchase) if purchase.state() == PurchaseState::Started => {}
-                Ok(purchase) => return Ok(Ended { purchase, details: completion.details }),
-                // The customer database is not at cluster version 10 yet.
-                Err(Failure::UnknownCall(_)) => break,
-                Err(Failure::Refused(refusal)) if refusal.code() == Code::Unavailable => break,
-                Err(failure) => return Err(failure),
-            }
+        let (parts, last) = completion.orders();
+        // Once another run has completed the purchase, each of these only returns it.
+        for part in parts {
+            self.customer(customer::command::Body::CompleteOrder(part), deadline, "described").await?;
         }
-        let command = customer::command::Body::CompletePurchase(completion.purchase);
-        self.customer(command, deadline, "completed").await.map(Ended::from)
+        let purchase =
+            self.customer(customer::command::Body::CompleteOrder(last), deadline, "completed").await?;
+        Ok(Ended { purchase, details: completion.details })
     }
 
     /// Releases the reservation, then aborts the purchase. Completes it instead if the reservation was
     /// already committed, by another run or by a call whose response was lost.
-    pub async fn compensate(
+    pub(crate) async fn compensate(
         &self,
         reason: Refusal,
         charge: Charge,
@@ -279,8 +274,8 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
+    use agora_runtime::ClusterConfig;
     use futures::FutureExt;
     use tokio::net::TcpListener;
 

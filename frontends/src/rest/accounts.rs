@@ -13,7 +13,7 @@ use crate::auth::passwords::Password;
 use crate::databases::expected;
 use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
-use crate::rest::credentials::{TICKET, check_policy, password};
+use crate::rest::credentials::{check_policy, password};
 use crate::rest::fields::{self, Fields};
 
 /// An account to be created.
@@ -38,16 +38,12 @@ pub struct NewAccount {
 #[derive(Serialize, ToSchema)]
 pub struct BuyerCreated {
     buyer_id: u64,
-    /// Has no effect.
-    ticket: &'static str,
 }
 
 /// The new seller.
 #[derive(Serialize, ToSchema)]
 pub struct SellerCreated {
     seller_id: u64,
-    /// Has no effect.
-    ticket: &'static str,
 }
 
 /// Create a buyer's account.
@@ -61,7 +57,7 @@ pub async fn create_buyer(
     fields: Fields,
 ) -> Result<(StatusCode, Json<BuyerCreated>), Problem> {
     let buyer_id = create(&context, &key, fields.parse()?).await?;
-    Ok((StatusCode::CREATED, Json(BuyerCreated { buyer_id, ticket: TICKET })))
+    Ok((StatusCode::CREATED, Json(BuyerCreated { buyer_id })))
 }
 
 /// Create a seller's account.
@@ -75,7 +71,7 @@ pub async fn create_seller(
     fields: Fields,
 ) -> Result<(StatusCode, Json<SellerCreated>), Problem> {
     let seller_id = create(&context, &key, fields.parse()?).await?;
-    Ok((StatusCode::CREATED, Json(SellerCreated { seller_id, ticket: TICKET })))
+    Ok((StatusCode::CREATED, Json(SellerCreated { seller_id })))
 }
 
 async fn create(context: &Context, key: &IdempotencyKey, account: NewAccount) -> Result<u64, Problem> {

@@ -1,6 +1,5 @@
 //! The delivery address of a purchase. It has no `Debug`, and errors never quote it.
 
-use agora_proto::message;
 use agora_proto::v1::customer::Address;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -52,7 +51,7 @@ pub fn optional_object<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Fie
 pub fn read(fields: &Fields) -> Result<Address, Problem> {
     let ShipTo { name, street, city, postal_code, region, country, contact } =
         fields.parse_nested("ship_to.")?;
-    let address = message!(Address { name, street, city, postal_code, region, country, contact });
+    let address = Address { name, street, city, postal_code, region, country, contact };
     address.validate()?;
     Ok(address)
 }

@@ -1,10 +1,10 @@
 //! Validation of payment cards. They are passed to the financial service and never stored.
 
+use agora_proto::card::{Month, digits};
 use agora_proto::text::is_blank;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::card::{Month, digits};
 use crate::payment::Card;
 use crate::problem::Problem;
 use crate::rest::fields::{self, Fields};

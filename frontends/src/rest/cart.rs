@@ -277,7 +277,6 @@ fn join(cart: customer::Cart, items: Vec<DescribedItem>) -> Cart {
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::message;
     use agora_proto::v1::product;
 
     use super::*;
@@ -295,7 +294,8 @@ mod tests {
             ..Default::default()
         };
         let shown =
-            serde_json::to_value(join(cart, vec![message!(DescribedItem { item: Some(lamp) })])).unwrap();
+            serde_json::to_value(join(cart, vec![DescribedItem { item: Some(lamp), ..Default::default() }]))
+                .unwrap();
         assert_eq!(
             shown,
             serde_json::json!({

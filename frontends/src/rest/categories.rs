@@ -1,13 +1,12 @@
 //! `GET /categories`: the categories that have names.
 
-use agora_proto::message;
 use agora_proto::v1::product::{ListCategories, query};
 use axum::Json;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::app::Context;
-use crate::databases::{Failure, expected};
+use crate::databases::expected;
 use crate::problem::Problem;
 use crate::rest::cursor::{self, Listing};
 use crate::rest::query::{Page, RawQuery};
@@ -46,12 +45,9 @@ async fn page(context: &Context, query: &RawQuery) -> Result<CategoryPage, Probl
     let Page { limit, cursor } = query.parse()?;
     let after = cursor.map(|text| cursor::decode(Listing::Categories, b"", &text)).transpose()?;
     let after = after.map(|(category, _)| u32::try_from(category).unwrap_or(u32::MAX));
-    let query = query::Body::ListCategories(message!(ListCategories { limit, after }));
-    let page = match context.databases.query_product(context.deadline, query).await {
-        // No category has a name while a node lacks the call.
-        Err(Failure::UnknownCall(_)) => Default::default(),
-        page => expected!(product::CategoryPage, page?)?,
-    };
+    let query = query::Body::ListCategories(ListCategories { limit, after });
+    let page =
+        expected!(product::CategoryPage, context.databases.query_product(context.deadline, query).await?)?;
     let categories = page.categories.into_iter().map(|it| Category { category: it.category, name: it.name });
     let next_cursor = page.next.map(|last| cursor::encode(Listing::Categories, b"", (last.into(), 0)));
     Ok(CategoryPage { categories: categories.collect(), next_cursor })

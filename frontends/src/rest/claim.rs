@@ -38,7 +38,7 @@ impl Context {
     ///
     /// # Errors
     /// `idempotency_key_reused`.
-    pub async fn claim_for_session(
+    pub(crate) async fn claim_for_session(
         &self,
         key: &IdempotencyKey,
         user: u64,
@@ -54,7 +54,7 @@ impl Context {
     ///
     /// # Errors
     /// `idempotency_key_reused`.
-    pub async fn claim_if_possible(
+    pub(crate) async fn claim_if_possible(
         &self,
         key: &IdempotencyKey,
         user: u64,

@@ -1,7 +1,6 @@
 //! Checking a password against an account, under the customer database's throttle.
 
 use agora_proto::limits::PASSWORD_CHARS;
-use agora_proto::message;
 use agora_proto::v1::customer::{Challenge, Command, GetChallenge, Proof, command, query, response};
 use serde::Deserializer;
 
@@ -11,9 +10,6 @@ use crate::databases::{Failure, Keyed, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::Problem;
 use crate::rest::fields;
-
-/// Older clients expect a `ticket` of this shape, and send it back.
-pub const TICKET: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
 pub fn password<'de, D: Deserializer<'de>>(field: D) -> Result<Password, D::Error> {
     fields::text::<D, { *PASSWORD_CHARS.end() }>(field).map(Password::new)
@@ -58,6 +54,6 @@ pub async fn change_session(
     claim: Option<Keyed>,
     body: command::Body,
 ) -> Result<response::Body, Failure> {
-    let command = message!(Command { claim: claim.map(|claim| claim.hashes), body: Some(body) });
+    let command = Command { claim: claim.map(|claim| claim.hashes), body: Some(body), ..Default::default() };
     context.databases.command_customer(context.deadline, &keyed, command).await
 }

@@ -8,7 +8,6 @@ mod wait;
 use std::time::Duration;
 
 use agora_proto::limits::{EVENT_WAIT_MAX, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use agora_proto::message;
 use agora_proto::v1::customer::list_events::Start;
 use agora_proto::v1::customer::{Empty, EventCursor};
 use axum::Json;
@@ -93,5 +92,5 @@ fn start(seller: u64, text: &str) -> Result<Start, Problem> {
     let (number, at_ms) = cursor::decode(Listing::Events, &seller.to_be_bytes(), text).map_err(|_| {
         Problem::field("cursor", "must be now, or an event's id or a next_cursor of your own feed")
     })?;
-    Ok(Start::After(message!(EventCursor { number, at_ms })))
+    Ok(Start::After(EventCursor { number, at_ms }))
 }

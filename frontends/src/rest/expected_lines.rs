@@ -1,7 +1,6 @@
 //! `expected_lines` of a purchase: the cart as the buyer saw it.
 
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES};
-use agora_proto::message;
 use agora_proto::v1::customer::{CartLine, CartLines};
 use serde::Deserializer;
 use serde::de::Error;
@@ -22,7 +21,7 @@ pub fn read<'de, D: Deserializer<'de>>(field: D) -> Result<Option<CartLines>, D:
     if lines.windows(2).any(|pair| pair[0].item == pair[1].item) {
         return Err(Error::custom("must name each item once"));
     }
-    Ok(Some(message!(CartLines { lines })))
+    Ok(Some(CartLines { lines }))
 }
 
 fn line(value: &Value) -> Option<CartLine> {

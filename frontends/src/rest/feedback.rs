@@ -1,7 +1,6 @@
 //! `PUT /items/{item_id}/feedback`: one replaceable vote per buyer and item.
 
 use agora_proto::common::ItemId;
-use agora_proto::message;
 use agora_proto::v1::customer::{self, HasBought};
 use agora_proto::v1::product::{GiveFeedback, Vote, command};
 use axum::Json;
@@ -80,7 +79,6 @@ pub async fn give(
 }
 
 async fn has_bought(context: &Context, caller: &Caller, item: ItemId) -> Result<bool, Failure> {
-    let query =
-        customer::query::Body::HasBought(message!(HasBought { buyer_id: caller.user.id, item: Some(item) }));
+    let query = customer::query::Body::HasBought(HasBought { buyer_id: caller.user.id, item: Some(item) });
     expected!(customer::HasBought, context.databases.query_customer(context.deadline, query).await?)
 }

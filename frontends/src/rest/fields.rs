@@ -28,7 +28,7 @@ impl Fields {
     }
 
     /// Like [`Self::parse`], with a prefix such as `card.` before the field's name.
-    pub fn parse_nested<T: DeserializeOwned>(&self, prefix: &str) -> Result<T, Problem> {
+    pub(crate) fn parse_nested<T: DeserializeOwned>(&self, prefix: &str) -> Result<T, Problem> {
         let mut current = "";
         let entries = self.entries(&mut current);
         T::deserialize(MapDeserializer::new(entries)).map_err(|error| problem(prefix, current, &error))

@@ -1,10 +1,10 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
 use agora_catalog::{self as catalog, Condition, Import, ItemDetails, Listings, LongNames, Offer};
+use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{PAGE_ITEMS_MAX, UNITS_MAX};
 use agora_proto::v1::product::{self, ListItemsOfSeller, query};
-use agora_proto::{Cents, message};
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -39,15 +39,16 @@ struct ImportOptions {
 
 impl From<ImportOptions> for catalog::ImportOptions {
     fn from(query: ImportOptions) -> Self {
-        let mut options = Self::default();
-        options.long_names = if query.truncate { LongNames::Truncate } else { LongNames::Refuse };
-        options.skip_invalid = query.skip_invalid;
-        options.ignore_currency = query.ignore_currency;
-        options.default_quantity = query.default_quantity;
-        options.encoding = query.encoding;
-        options.map = query.map;
-        options.details_mebibytes = DETAILS_MEBIBYTES;
-        options
+        Self {
+            long_names: if query.truncate { LongNames::Truncate } else { LongNames::Refuse },
+            skip_invalid: query.skip_invalid,
+            ignore_currency: query.ignore_currency,
+            default_quantity: query.default_quantity,
+            encoding: query.encoding,
+            map: query.map,
+            details_mebibytes: DETAILS_MEBIBYTES,
+            ..Self::default()
+        }
     }
 }
 
@@ -185,5 +186,5 @@ fn row(item: product::Item) -> (ItemId, catalog::NewItem) {
 
 fn details(stored: product::Details, category_name: String) -> ItemDetails {
     let product::Details { sku, title, description, tags, image_url, .. } = stored;
-    message!(ItemDetails { sku, title, description, tags, image_url, category_name })
+    ItemDetails { sku, title, description, tags, image_url, category_name }
 }

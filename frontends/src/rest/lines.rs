@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use agora_proto::common::{Code, Role};
 use agora_proto::limits::TRACKING_CHARS;
-use agora_proto::message;
 use agora_proto::v1::customer::{self, ChangeLine, LineState, RefundStep, command};
 use axum::Json;
 use futures::FutureExt;
@@ -148,7 +147,8 @@ pub async fn ship(
     key: Result<IdempotencyKey, Problem>,
     fields: Result<OptionalFields, Problem>,
 ) -> Result<Json<LineChanged>, Problem> {
-    let read: Read = |fields| fields.parse().map(|Shipment { tracking }| message!(ChangeLine { tracking }));
+    let read: Read =
+        |fields| fields.parse().map(|Shipment { tracking }| ChangeLine { tracking, ..Default::default() });
     change(context, token, Request { path, key, fields, to: LineStatus::Shipped, read }).boxed().await
 }
 
@@ -168,7 +168,10 @@ pub async fn refund(
     fields: Result<OptionalFields, Problem>,
 ) -> Result<Json<LineChanged>, Problem> {
     let read: Read = |fields| {
-        fields.parse().map(|NewRefund { restock }| message!(ChangeLine { restock: restock.unwrap_or(false) }))
+        fields.parse().map(|NewRefund { restock }| ChangeLine {
+            restock: restock.unwrap_or(false),
+            ..Default::default()
+        })
     };
     change(context, token, Request { path, key, fields, to: LineStatus::Refunded, read }).boxed().await
 }
@@ -208,7 +211,7 @@ async fn change(context: Context, token: Token, request: Request) -> Result<Json
         return Err(Problem::unavailable("too many orders in flight; nothing happened"));
     };
     // Spawned, so that a disconnect neither cancels the saga nor releases its permit early.
-    let saga = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
+    let saga = context.purchases.clone().spawn(agora_runtime::telemetry::in_current_trace(async move {
         let done = run(context.renew_deadline(), caller, keyed, command).await;
         drop(permit);
         done

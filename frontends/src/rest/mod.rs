@@ -9,11 +9,11 @@
 use std::sync::Arc;
 
 use agora_proto::common::Role;
+use agora_runtime::http::erase;
 use axum::{Router, routing};
 use utoipa::OpenApi;
 
 use crate::app::App;
-use crate::handler::erase;
 
 mod accounts;
 mod address;

@@ -2,10 +2,8 @@
 
 use agora_proto::common::{Code, ItemId};
 use agora_proto::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use agora_proto::message;
-use agora_proto::v1::product::{
-    DescribedItemPage, ListItemsOfSeller, SearchItemsOfSeller, query::Body as Query,
-};
+use agora_proto::v1::product::query::Body as Query;
+use agora_proto::v1::product::{DescribedItemPage, ListItemsOfSeller, SearchItemsOfSeller};
 use axum::Json;
 use serde::Deserialize;
 
@@ -47,7 +45,7 @@ pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<J
         let page = Some(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
         let query = match page.filter(|_| text.is_empty()) {
             Some(page) => Query::ListDescribedItems(page),
-            None => Query::SearchItemsOfSeller(message!(SearchItemsOfSeller { page, text: text.clone() })),
+            None => Query::SearchItemsOfSeller(SearchItemsOfSeller { page, text: text.clone() }),
         };
         DescribedItemPage { items, next_item: after, .. } =
             lookup::page(&context.databases, context.deadline, &query).await?;

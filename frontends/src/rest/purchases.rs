@@ -1,10 +1,8 @@
 //! `POST /purchases` and `GET /purchases`: checkout and purchase history.
 
 use agora_proto::Cents;
-use agora_proto::message;
-use agora_proto::v1::customer::{
-    self, CartLines, LineDetails, LineState, ListPurchases, OrderPage, PurchaseCursor,
-};
+use agora_proto::card::Month;
+use agora_proto::v1::customer::{self, CartLines, LineDetails, ListPurchases, OrderPage, PurchaseCursor};
 use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -14,7 +12,6 @@ use utoipa::ToSchema;
 
 use crate::app::Context;
 use crate::auth::token::Token;
-use crate::card::Month;
 use crate::databases::{Failure, expected};
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
@@ -234,7 +231,7 @@ pub async fn make(
         ship_to,
     };
     // Spawned, so that a disconnect neither cancels the saga nor releases its permit early.
-    let purchase = context.purchases.clone().spawn(agora_telemetry::in_current_trace(async move {
+    let purchase = context.purchases.clone().spawn(agora_runtime::telemetry::in_current_trace(async move {
         let made = purchase::make(context, order).await;
         drop(permit);
         made
@@ -270,18 +267,8 @@ pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Jso
 }
 
 async fn read_page(context: &Context, query: ListPurchases) -> Result<OrderPage, Failure> {
-    let (databases, deadline) = (&context.databases, context.deadline);
-    match databases.query_customer(deadline, customer::query::Body::ListOrders(query.clone())).await {
-        Err(Failure::UnknownCall(_)) => {}
-        page => return expected!(customer::OrderPage, page?),
-    }
-    let page = databases.query_customer(deadline, customer::query::Body::ListPurchases(query)).await?;
-    let customer::PurchasePage { purchases, next, items_purchased } =
-        expected!(customer::PurchasePage, page)?;
-    let paid = |it: customer::Purchase| {
-        message!(customer::Order { lines: vec![LineState::default(); it.lines.len()], purchase: Some(it) })
-    };
-    Ok(message!(OrderPage { orders: purchases.into_iter().map(paid).collect(), next, items_purchased }))
+    let query = customer::query::Body::ListOrders(query);
+    expected!(customer::OrderPage, context.databases.query_customer(context.deadline, query).await?)
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, HashMap};
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use agora_proto::message;
 use agora_proto::v1::customer::{self, LineDetails, SaleCursor};
 use agora_proto::v1::product::Details;
 use axum::Json;
@@ -189,8 +188,12 @@ pub async fn correct_sale(
     let request = async { Ok((key?, path.parse()?, fields?.parse()?)) };
     let (caller, (key, line, Correction { tracking })) =
         context.renew_deadline().caller(token, request).await?;
-    let mut command =
-        message!(customer::SetTracking { purchase_id: line.0.clone(), item: Some(line.1), tracking });
+    let mut command = customer::SetTracking {
+        purchase_id: line.0.clone(),
+        item: Some(line.1),
+        tracking,
+        ..Default::default()
+    };
     // Before the token is added, since a retry may come from another session.
     let keyed = key.idempotency(&caller.user.scope, &[b"set tracking", &command.encode_to_vec()]);
     command.token_hash = caller.token.hash();
@@ -206,7 +209,7 @@ async fn read_sale(
     caller: &Caller,
     (purchase_id, item): (Bytes, ItemId),
 ) -> Result<Sale, Failure> {
-    let query = message!(customer::GetSoldLine { seller_id: caller.user.id, purchase_id, item: Some(item) });
+    let query = customer::GetSoldLine { seller_id: caller.user.id, purchase_id, item: Some(item) };
     let found =
         context.databases.query_customer(context.deadline, customer::query::Body::GetSoldLine(query)).await?;
     let line = *expected!(customer::SoldLine, found)?;
@@ -226,7 +229,7 @@ async fn current_details(context: &Context, sales: &[customer::SoldLine]) -> Has
             .await;
     let details = found.into_iter().flatten().filter_map(|it| {
         let Details { sku, title, image_url, .. } = it.details?;
-        Some((it.item?.id?, message!(LineDetails { sku, title, image_url })))
+        Some((it.item?.id?, LineDetails { sku, title, image_url, ..Default::default() }))
     });
     details.collect()
 }
@@ -237,18 +240,6 @@ async fn read_page(
     status: Option<i32>,
 ) -> Result<customer::SoldLinePage, Failure> {
     let (databases, deadline) = (&context.databases, context.deadline);
-    let query =
-        customer::query::Body::ListSoldLines(message!(customer::ListSoldLines { page: Some(page), status }));
-    match databases.query_customer(deadline, query).await {
-        Err(Failure::UnknownCall(_)) => {}
-        page => return expected!(customer::SoldLinePage, page?),
-    }
-    // While a node lacks the call, every line is paid.
-    if status.is_some_and(|status| status != LineStatus::Paid.to_wire()) {
-        return Ok(customer::SoldLinePage::default());
-    }
-    let page = databases.query_customer(deadline, customer::query::Body::ListSales(page)).await?;
-    let customer::SalePage { sales, next } = expected!(customer::SalePage, page)?;
-    let sales = sales.into_iter().map(|sale| message!(customer::SoldLine { sale: Some(sale) })).collect();
-    Ok(message!(customer::SoldLinePage { sales, next }))
+    let query = customer::query::Body::ListSoldLines(customer::ListSoldLines { page: Some(page), status });
+    expected!(customer::SoldLinePage, databases.query_customer(deadline, query).await?)
 }

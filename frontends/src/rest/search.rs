@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use agora_proto::Cents;
 use agora_proto::common::{Code, ItemId, Role};
 use agora_proto::keyword::folded;
 use agora_proto::limits::{CATEGORY_MAX, KEYWORD_CHARS, KEYWORDS, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
+use agora_proto::v1::product::sorted_search::Search as Kind;
 use agora_proto::v1::product::{
     DescribedItem, PriceCursor, Search, SearchCursor, Sort, SortedSearch, TextSearch, query,
-    sorted_search::Search as Kind,
 };
-use agora_proto::{Cents, message};
 use axum::Json;
 use axum::extract::FromRequestParts;
-use axum::http::{header, request::Parts};
+use axum::http::header;
+use axum::http::request::Parts;
 use serde::{Deserialize, Deserializer};
 
 use crate::app::{App, Context};
@@ -129,14 +130,14 @@ impl Request {
                     u32::try_from(matched).map_err(|_| Problem::field("cursor", "invalid cursor"))?;
                 search.after = Some(SearchCursor { matched, created });
             }
-            Some((price_cents, created)) => after = Some(message!(PriceCursor { price_cents, created })),
+            Some((price_cents, created)) => after = Some(PriceCursor { price_cents, created }),
             None => {}
         }
         let search = Some(match self.text.clone() {
             Some(text) => Kind::Text(TextSearch { search: Some(search), ..text }),
             None => Kind::Keywords(search),
         });
-        Ok(query::Body::SortedSearch(message!(SortedSearch { search, sort: self.sort.into(), after })))
+        Ok(query::Body::SortedSearch(SortedSearch { search, sort: self.sort.into(), after }))
     }
 }
 

@@ -5,9 +5,7 @@ use std::time::Instant;
 use agora_db_client::CallError;
 use agora_proto::common::{Code, Role};
 use agora_proto::limits::{SESSION_IDLE, USERNAME_CHARS};
-use agora_proto::v1::customer::{
-    Challenge, CloseSession, Credentials, GetCredentials, LogIn, OpenSession, command, query, response,
-};
+use agora_proto::v1::customer::{CloseSession, Credentials, LogIn, OpenSession, command, response};
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -21,7 +19,7 @@ use crate::databases::{Failure, expected};
 use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::{NoFields, arrived};
-use crate::rest::credentials::{TICKET, challenge, change_session, password, prove};
+use crate::rest::credentials::{challenge, change_session, password, prove};
 use crate::rest::fields::{self, Fields};
 use crate::rest::query::NoQuery;
 
@@ -37,10 +35,6 @@ pub struct Login {
     #[schema(min_length = 1, max_length = 128, value_type = String, format = Password)]
     #[serde(deserialize_with = "password")]
     password: Password,
-    /// Has no effect.
-    #[schema(min_length = 43, max_length = 43, value_type = Option<String>)]
-    #[serde(default, rename = "ticket", deserialize_with = "ticket")]
-    _ticket: Option<()>,
     /// `jwt` for a signed token; its keys are at `/.well-known/jwks.json`.
     #[schema(value_type = String, required = false)]
     #[serde(default, deserialize_with = "token_format")]
@@ -51,12 +45,6 @@ pub struct Login {
 enum TokenFormat {
     Opaque,
     Jwt,
-}
-
-fn ticket<'de, D: Deserializer<'de>>(field: D) -> Result<Option<()>, D::Error> {
-    fields::nullable(field, "the ticket of an earlier login", |value| {
-        (value.as_str()?.chars().count() == TICKET.len()).then_some(())
-    })
 }
 
 fn token_format<'de, D: Deserializer<'de>>(field: D) -> Result<Option<TokenFormat>, D::Error> {
@@ -72,8 +60,6 @@ pub struct BuyerSession {
     /// The session ends when it is not used for this long.
     #[schema(example = 300)]
     idle_timeout_s: u32,
-    /// Has no effect.
-    ticket: &'static str,
 }
 
 /// A seller's new session.
@@ -85,8 +71,6 @@ pub struct SellerSession {
     /// The session ends when it is not used for this long.
     #[schema(example = 300)]
     idle_timeout_s: u32,
-    /// Has no effect.
-    ticket: &'static str,
 }
 
 /// Log in as a buyer. The saved cart becomes the new session's cart.
@@ -100,7 +84,7 @@ pub async fn open_buyer_session(
     fields: Fields,
 ) -> Result<Response, Problem> {
     let (buyer_id, token) = open(&context, &key, fields.parse()?).await?;
-    Ok(created(BuyerSession { token, buyer_id, idle_timeout_s: IDLE_TIMEOUT_S, ticket: TICKET }))
+    Ok(created(BuyerSession { token, buyer_id, idle_timeout_s: IDLE_TIMEOUT_S }))
 }
 
 /// Log in as a seller.
@@ -114,7 +98,7 @@ pub async fn open_seller_session(
     fields: Fields,
 ) -> Result<Response, Problem> {
     let (seller_id, token) = open(&context, &key, fields.parse()?).await?;
-    Ok(created(SellerSession { token, seller_id, idle_timeout_s: IDLE_TIMEOUT_S, ticket: TICKET }))
+    Ok(created(SellerSession { token, seller_id, idle_timeout_s: IDLE_TIMEOUT_S }))
 }
 
 fn created(session: impl Serialize) -> Response {
@@ -125,10 +109,10 @@ fn created(session: impl Serialize) -> Response {
 async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(u64, String), Problem> {
     let wants_jwt = login.token_format == Some(TokenFormat::Jwt);
     if wants_jwt && context.jwt_keys.stale().is_none() {
-        // Before cluster version 4 this fails, and no session must be opened then.
+        // Creates the first key. If that fails, the caller learns that no session was opened.
         context.renew_deadline().fetch_jwt_keys().await?;
     }
-    let challenge = login_challenge(context, &login.username).await?;
+    let challenge = challenge(context, &login.username, 0).await?;
     let (proof, proven) = prove(context, key, &challenge, login.password).await?;
     let context = &context.renew_deadline();
     let (Some(Credentials { user_id, .. }), Some(Proven { secret })) = (challenge.credentials, proven) else {
@@ -145,14 +129,10 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
     let request: &[u8] = if wants_jwt { b"log in for a JWT" } else { b"log in" };
     let idempotency = key.idempotency(&Scope::logins(context.role, user_id), &[request]);
     let claim = context.claim_for_session(key, user_id, &idempotency).await?;
-    let session = |token: Token| OpenSession { role: context.role.into(), user_id, token_hash: token.hash() };
-    let open = if challenge.attempt.is_some() {
-        let nonce = rand::random::<[u8; 16]>().to_vec();
-        let session = Some(session(Token::with_nonce(secret, &nonce)));
-        command::Body::LogIn(LogIn { session, proof: Some(proof), nonce: nonce.into() })
-    } else {
-        command::Body::OpenSession(session(Token::of(secret)))
-    };
+    let nonce = rand::random::<[u8; 16]>().to_vec();
+    let token_hash = Token::with_nonce(secret, &nonce).hash();
+    let session = Some(OpenSession { role: context.role.into(), user_id, token_hash });
+    let open = command::Body::LogIn(LogIn { session, proof: Some(proof), nonce: nonce.into() });
     let (token, at_ms) = token_of(change_session(context, idempotency, claim, open).await?, secret)?;
     // Don't cache the user: a replayed login does not touch the session.
     context.sessions.insert(&token, None, Instant::now());
@@ -166,7 +146,8 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
     Ok((user_id, keys.sign(context.role, user_id, &token.reveal(), at_ms)?))
 }
 
-/// The token and the date of the attempt that took effect, which may be from before cluster version 4.
+/// The token and the date of the attempt that took effect. The stored response to one from before cluster
+/// version 4 has neither a nonce nor a date.
 fn token_of(response: response::Body, secret: [u8; 16]) -> Result<(Token, u64), Problem> {
     if let response::Body::SessionOpened(_) = response {
         return Ok((Token::of(secret), 0));
@@ -177,26 +158,6 @@ fn token_of(response: response::Body, secret: [u8; 16]) -> Result<(Token, u64), 
         return Err(Problem::new(Code::IdempotencyKeyReused, "the key was used with an earlier password"));
     }
     Ok((token, login.at_ms))
-}
-
-/// Before cluster version 4, it has no attempt.
-async fn login_challenge(context: &Context, username: &str) -> Result<Challenge, Problem> {
-    match challenge(context, username, 0).await {
-        Err(Failure::Refused(refusal)) if refusal.code() == Code::Unavailable => {}
-        Err(Failure::UnknownCall(_) | Failure::Call(CallError::Malformed(_))) => {}
-        answer => return Ok(answer?),
-    }
-    Ok(Challenge { attempt: None, credentials: credentials(&context.renew_deadline(), username).await? })
-}
-
-async fn credentials(context: &Context, username: &str) -> Result<Option<Credentials>, Problem> {
-    let role = Role::into(context.role);
-    let query = query::Body::GetCredentials(GetCredentials { role, username: username.to_owned() });
-    match context.databases.query_customer(context.deadline, query).await {
-        Ok(known) => Ok(Some(expected!(customer::Credentials, known)?)),
-        Err(Failure::Refused(refusal)) if refusal.code() == Code::BadCredentials => Ok(None),
-        Err(failure) => Err(failure.into()),
-    }
 }
 
 /// Log out. The session's cart is dropped; the saved cart stays.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use agora_runtime::http::{Client, Peer};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -28,8 +29,6 @@ use tower::Service;
 
 use crate::app::{App, Arrival};
 use crate::auth::token::{Token, bearer};
-use crate::connections::Peer;
-use crate::limits::rate::Client;
 use crate::problem::{PROBLEM_JSON, Problem, RETRY_AFTER};
 use crate::server::observe::{self, AccessLog, interrupted};
 
@@ -180,9 +179,8 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
-    use agora_process::Admission;
-    use agora_process::internal::ClusterConfig;
     use agora_proto::common::Role;
+    use agora_runtime::{Admission, ClusterConfig};
     use axum::Router;
     use axum::routing::get;
     use futures::future::poll_immediate;
@@ -323,7 +321,7 @@ mod tests {
 
     #[test]
     fn overflow_runs_on_its_own_runtime_and_is_cancelled_on_drop() {
-        let overflow = agora_process::crowd_runtime().unwrap();
+        let overflow = agora_runtime::crowd_runtime().unwrap();
         let (arrived, left) = (Arc::new(Notify::new()), CancellationToken::new());
         let (comes, leaves) = (Arc::clone(&arrived), left.clone());
         let inner = Router::new()
@@ -360,13 +358,13 @@ mod tests {
             assert_ne!(thread().await, "crowd", "there are few again");
         };
         let ends = async { tokio::time::timeout(Duration::from_secs(60), served).await };
-        agora_process::runtime().unwrap().block_on(ends).expect("a dropped request was not cancelled");
+        agora_runtime::runtime().unwrap().block_on(ends).expect("a dropped request was not cancelled");
     }
 
     #[tokio::test]
     async fn an_interrupted_mutation_has_an_unknown_outcome() {
         for (method, code) in [(Method::GET, "unavailable"), (Method::POST, "outcome_unknown")] {
-            let overflow = agora_process::crowd_runtime().unwrap();
+            let overflow = agora_runtime::crowd_runtime().unwrap();
             let inner = Router::new().fallback(async || std::future::pending::<()>().await);
             let request = Request::builder().method(method).body(Body::empty()).unwrap();
             let mut served = Box::pin(serve_on(overflow.handle().clone(), inner, request));

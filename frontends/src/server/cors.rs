@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agora_proto::internal::CURRENCY_HEADER;
+use agora_proto::CURRENCY_HEADER;
 use axum::extract::Request;
 use axum::http::{HeaderName, Method, header};
 use axum::response::Response;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_proto::common::Role;
+use agora_proto::limits::RELEASED_CLUSTER_VERSION;
 use agora_proto::v1::customer::{self, GetAccount};
 use agora_proto::v1::product::{self, GetSellerRating};
 use axum::Json;
@@ -32,7 +33,8 @@ pub async fn ready(State(app): State<Arc<App>>) -> Result<Json<Healthy>, Problem
     app.readiness.run(check_databases(&app)).await.map(|()| Json(Healthy { status: "ready" }))
 }
 
-/// Checks that both databases serve linearizable reads. The financial service is left out: its outage would
+/// Checks that both databases serve linearizable reads, and know the commands that this frontend sends.
+/// The financial service is left out: its outage would
 /// make every frontend unready, though browsing still works.
 async fn check_databases(app: &App) -> Result<(), Problem> {
     let deadline = Instant::now() + PROBE_TIMEOUT;
@@ -44,7 +46,17 @@ async fn check_databases(app: &App) -> Result<(), Problem> {
     let product = databases.query_product(deadline, product::query::Body::GetSellerRating(nothing));
     let (customer, product) = tokio::join!(customer, product);
     check("customer", customer)?;
-    check("product", product)
+    check("product", product)?;
+    // A cluster version never goes back.
+    let has_versions = async || {
+        let (customer, product) = (&databases.customer, &databases.product);
+        tokio::try_join!(
+            customer.require_version(RELEASED_CLUSTER_VERSION),
+            product.require_version(RELEASED_CLUSTER_VERSION)
+        )
+        .map(drop)
+    };
+    app.has_versions.get_or_try_init(has_versions).await.map(drop).map_err(Problem::unavailable)
 }
 
 /// A refusal also shows that the database is up.

@@ -1,6 +1,7 @@
 //! The frontend server: routing, middleware, probes, startup and shutdown.
 
 mod admission;
+mod bare_errors;
 mod cors;
 mod health;
 mod observe;

@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
-use agora_recorder::calls::Serving;
-use agora_recorder::{Class, label};
-use agora_telemetry::{Span, TRACEPARENT};
+use agora_runtime::http::Peer;
+use agora_runtime::recorder::calls::Serving;
+use agora_runtime::recorder::{Class, label};
+use agora_runtime::telemetry::{Span, TRACEPARENT};
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
@@ -19,7 +20,6 @@ use tracing::Instrument;
 use uuid::{Builder, Uuid};
 
 use crate::app::{Arrival, REQUEST_TIMEOUT};
-use crate::connections::Peer;
 use crate::problem::Problem;
 
 /// Extra time for a handler to report its own timeout.

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_db_client::Database;
-use agora_db_client::internal::{Customer, last_backup};
-use agora_db_node::internal::serve_recorder;
-use agora_process::internal::{ClusterConfig, bind_server};
-use agora_process::{Role as ProcessRole, run_program, shutdown_signal};
+use agora_db_client::{Customer, Database, last_backup};
 use agora_proto::common::Role;
+use agora_runtime::http::{Connections, GrpcCallers, HttpService, Timeouts};
+use agora_runtime::{
+    ClusterConfig, Role as ProcessRole, bind_server, recorder, run_program, shutdown_signal,
+};
 use anyhow::Context;
 use clap::Parser;
 use futures::FutureExt;
@@ -20,7 +20,6 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::app::App;
-use crate::connections::{Connections, GrpcCallers, HttpService, Timeouts};
 use crate::rest::EventDelivery;
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
@@ -54,8 +53,9 @@ pub fn run(role: Role, args: Vec<OsString>) -> ExitCode {
 }
 
 fn start(role: Role, arguments: &Arguments) -> anyhow::Result<()> {
+    agora_runtime::name_process(&arguments.name);
     let cluster = ClusterConfig::read(&arguments.config)?;
-    let (runtime, overflow) = (agora_process::runtime()?, agora_process::crowd_runtime()?);
+    let (runtime, overflow) = (agora_runtime::runtime()?, agora_runtime::crowd_runtime()?);
     let served = runtime.block_on(serve(role, arguments, &cluster, overflow.handle()));
     // Don't wait for password hashes in progress.
     runtime.shutdown_background();
@@ -79,9 +79,10 @@ async fn serve(
     let app = App::new(role, cluster, server.credentials.as_ref())?;
     // The connection limit bounds this queue.
     let (grpc, diverted) = mpsc::unbounded_channel();
-    tokio::spawn(serve_recorder(diverted));
+    tokio::spawn(recorder::serve(diverted));
     let connections = Connections::new(server.listener, app.connections_max, TIMEOUTS)
         .secured(server.acceptor)
+        .rewriting(super::bare_errors::replacement_for)
         .diverting_grpc(
             Arc::new(move |accepted, permit| drop(grpc.send((accepted, permit)))),
             GrpcCallers::ThisMachine,
@@ -97,7 +98,11 @@ async fn serve(
     let public = match server.metrics {
         Some(private) => {
             tokio::spawn(
-                agora_telemetry::serve(private, routes::probes_and_metrics().with_state(app.clone())).boxed(),
+                agora_runtime::telemetry::serve(
+                    private,
+                    routes::probes_and_metrics().with_state(app.clone()),
+                )
+                .boxed(),
             );
             routes::probes()
         }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_proto::internal::{CURRENCY_HEADER, Currency};
+use agora_proto::{CURRENCY_HEADER, Currency};
+use agora_runtime::http::erase;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::get;
 
 use crate::app::{App, Context};
-use crate::handler::erase;
 use crate::problem::Problem;
 use crate::rest;
 use crate::server::health;
@@ -69,7 +69,7 @@ pub fn probes() -> Router<Arc<App>> {
 }
 
 pub fn probes_and_metrics() -> Router<Arc<App>> {
-    probes().route("/metrics", get(erase(async || agora_telemetry::render())))
+    probes().route("/metrics", get(erase(async || agora_runtime::telemetry::render())))
 }
 
 fn json(text: bytes::Bytes) -> impl axum::response::IntoResponse {

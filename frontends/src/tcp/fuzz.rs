@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use agora_proto::common::Role;
+use agora_runtime::http::Peer;
 use axum::extract::Request;
 use axum::response::Response;
 use serde_json::Value;
@@ -12,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use tower::service_fn;
 
 use super::serve_connection;
-use crate::connections::Peer;
 use crate::rest::body::{BODY_BYTES, parse_object};
 
 /// Returns the replies to a stream. Panics unless there is one for each frame, and one for a framing error.

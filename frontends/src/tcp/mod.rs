@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use agora_net::Io;
 use agora_proto::common::Role;
+use agora_runtime::http::{Connections, Peer};
 use axum::extract::Request;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
@@ -22,7 +23,6 @@ use tokio_util::codec::LengthDelimitedCodec;
 use tokio_util::sync::CancellationToken;
 use tower::{Service, ServiceExt};
 
-use crate::connections::{Connections, Peer};
 use crate::problem::Problem;
 use crate::rest::body::BODY_BYTES;
 

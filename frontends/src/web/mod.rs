@@ -4,8 +4,9 @@ mod origins;
 
 use std::sync::{Arc, LazyLock};
 
-use agora_process::Shop;
 use agora_proto::common::Role;
+use agora_runtime::Shop;
+use agora_runtime::http::erase;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
@@ -13,7 +14,6 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 
 use crate::app::App;
-use crate::handler::erase;
 use crate::problem::Problem;
 pub use origins::Origins;
 

@@ -1,7 +1,7 @@
 //! The frontends' origins, as a browser spells them.
 
-use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::common::Role;
+use agora_runtime::{ClusterConfig, Endpoint};
 use axum::http::{HeaderMap, header};
 
 const LOOPBACK: [&str; 2] = ["localhost", "127.0.0.1"];
@@ -41,7 +41,7 @@ impl Origins {
         }))
     }
 
-    pub fn siblings(&self) -> Vec<String> {
+    pub(crate) fn siblings(&self) -> Vec<String> {
         self.0.iter().flat_map(|site| site.siblings.clone()).collect()
     }
 
@@ -56,7 +56,7 @@ impl Origins {
 
 impl Site {
     /// Each with a leading space. CSP has no syntax for IPv6 literals, so those are allowed by port.
-    pub fn csp_sources(&self) -> String {
+    pub(crate) fn csp_sources(&self) -> String {
         let source = |origin: &String| match origin.split_once('[').zip(origin.split_once(']')) {
             Some(((scheme, _), (_, port))) => format!(" {scheme}*{port}"),
             None => format!(" {origin}"),

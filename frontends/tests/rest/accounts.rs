@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_process::Admission;
+use agora_runtime::Admission;
 use futures::future::join_all;
 use memchr::memmem;
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::api::{Api, User, card, category, lamp, unique};
@@ -63,7 +63,7 @@ async fn a_change_whose_body_comes_after_the_logout_is_refused() {
         token(&seller),
         body.len()
     );
-    let mut stream = TcpStream::connect(cluster.file.seller[0].address).unwrap();
+    let mut stream = TcpStream::connect(cluster.file.seller[0].address.to_string()).unwrap();
     stream.write_all(head.as_bytes()).unwrap();
     let mut interim = [0; 25];
     stream.read_exact(&mut interim).unwrap();
@@ -116,30 +116,6 @@ async fn login_returns_the_idle_timeout() {
     assert_eq!(session["idle_timeout_s"], 300);
     assert_eq!(session["buyer_id"], buyer.id);
     assert!(uuid::Uuid::parse_str(session["token"].as_str().unwrap()).is_ok());
-}
-
-#[tokio::test]
-async fn a_ticket_is_returned_and_accepted_and_has_no_effect() {
-    let cluster = shared();
-    let account = json!({"username": unique("eva"), "password": "secret", "display_name": "Eva"});
-    let ticket =
-        Api::new(&cluster.buyers[0]).post("/buyers", account.clone()).await.ok(201)["ticket"].clone();
-    let elsewhere = Api::new(&cluster.buyers[1]);
-    let log_in = async |password: &str, ticket: &Value| {
-        let login = json!({"username": account["username"], "password": password, "ticket": ticket});
-        elsewhere.post("/sessions", login).await
-    };
-    assert_eq!(log_in("secret", &ticket).await.ok(201)["ticket"], ticket);
-    log_in("wrong", &ticket).await.problem(401, "bad_credentials");
-    // Another account's ticket and null are accepted too.
-    let other = json!({"username": unique("ada"), "password": "secret", "display_name": "Ada"});
-    let of_other = elsewhere.post("/buyers", other).await.ok(201)["ticket"].clone();
-    for no_help in [&of_other, &Value::Null] {
-        assert_eq!(log_in("secret", no_help).await.ok(201)["ticket"], ticket);
-    }
-    for no_ticket in [json!(""), json!("nonsense"), json!(7)] {
-        log_in("secret", &no_ticket).await.at_fault("ticket");
-    }
 }
 
 #[tokio::test]

@@ -501,7 +501,7 @@ async fn without_the_financial_service_a_purchase_fails_cleanly_and_the_same_key
     );
     assert_eq!(buyer.api.get("/cart").await.ok(200)["lines"][0]["quantity"], 4);
     cluster.run("financial");
-    cluster.wait_for(&format!("http://{}/healthz", cluster.file.financial.address));
+    cluster.wait_for(&format!("http://{}/healthz", cluster.file.financial.members[0].address));
     let made = buy(&cluster.buyers[1]).await.ok(201);
     assert_eq!(buy(&cluster.buyers[0]).await.ok(201), made);
     assert_eq!(buyer.api.get(&format!("/items/{item}")).await.ok(200)["quantity"], 6);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_process::Admission;
+use agora_runtime::Admission;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use agora_process::Admission;
+use agora_runtime::Admission;
 use futures::future::join_all;
 use uuid::Uuid;
 
@@ -58,7 +58,7 @@ async fn one_client_cannot_exhaust_a_low_file_limit() {
     let buyer = User::buyer(&cluster).await;
     buyer.api.get("/cart").await.ok(200);
     let _idle: Vec<_> =
-        (0..250).map(|_| TcpStream::connect(cluster.file.buyer[0].address).unwrap()).collect();
+        (0..250).map(|_| TcpStream::connect(cluster.file.buyer[0].address.to_string()).unwrap()).collect();
     buyer.api.get("/cart").await.ok(200);
     buyer.api.at_another_address().get("/cart").await.ok(200);
 }

@@ -59,7 +59,8 @@ impl Order {
 }
 
 fn bank(cluster: &Cluster) -> PaymentClient {
-    PaymentClient::new(format!("http://{}/", cluster.file.financial.address), PAYMENT_TIMEOUTS).unwrap()
+    PaymentClient::new(format!("http://{}/", cluster.file.financial.members[0].address), PAYMENT_TIMEOUTS)
+        .unwrap()
 }
 
 #[tokio::test]
@@ -240,9 +241,7 @@ async fn soap_refunds_are_decided_once_and_never_exceed_the_charge() {
 async fn feedback_can_need_a_purchase() {
     let cluster = Arc::new(Cluster::start(Shape::SMALL));
     let (mut file, order) = (cluster.file.clone(), Order::place(&cluster).await);
-    let mut shop = file.shop();
-    shop.feedback_needs_purchase = true;
-    file.set_shop(shop);
+    file.shop.feedback_needs_purchase = true;
     cluster.rewrite(&file);
     cluster.kill("buyer-2");
     cluster.run("buyer-2");

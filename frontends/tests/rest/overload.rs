@@ -86,11 +86,11 @@ async fn overload_is_not_retried_except_in_a_started_purchase() {
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let item = seller.sell(lamp(category())).await;
     buyer.add_to_cart(&item, 1).await;
-    let address = cluster.file.product[0].address;
+    let address = cluster.file.product[0].address.clone();
     let mut real = ShopClient::new(Endpoint::new(format!("http://{address}")).unwrap().connect_lazy());
     let description = real.describe(DescribeRequest::default()).await.unwrap().get_ref().encode_to_vec();
     cluster.kill("product-1");
-    let full = FullNode::in_place_of(address, description);
+    let full = FullNode::in_place_of(address.to_string().parse().unwrap(), description);
 
     let one = json!({"item_id": item, "quantity": 1});
     let (item_path, price) = (format!("/items/{item}"), json!({"price": "1.00"}));

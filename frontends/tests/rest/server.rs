@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_process::Admission;
+use agora_runtime::Admission;
 use futures::future::join_all;
 use serde_json::json;
 
@@ -67,9 +67,9 @@ async fn a_full_frontend_returns_503() {
     const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
     let admission = || Admission { frontend_requests: 1, ..Admission::default() };
     let cluster = Arc::new(Cluster::start(Shape { admission, frontends: 1, ..Shape::SMALL }));
-    let (address, api) = (cluster.file.buyer[0].address, Api::new(&cluster.buyers[0]));
+    let (address, api) = (cluster.file.buyer[0].address.clone(), Api::new(&cluster.buyers[0]));
     // A request with a withheld body holds the only permit. `100 Continue` shows that it was admitted.
-    let mut slow = TcpStream::connect(address).unwrap();
+    let mut slow = TcpStream::connect(address.to_string()).unwrap();
     let head = "POST /v1/buyers HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\
                 Expect: 100-continue\r\n\r\n";
     slow.write_all(head.as_bytes()).unwrap();
@@ -91,7 +91,7 @@ async fn a_withheld_body_returns_408() {
     let token = buyer.api.token().unwrap();
     let all = ["POST /v1/cart/items", "DELETE /v1/cart", "PUT /v1/saved-cart", "POST /v1/purchases"];
     let waiting = all.map(|what| {
-        let mut stream = TcpStream::connect(cluster.file.buyer[0].address).unwrap();
+        let mut stream = TcpStream::connect(cluster.file.buyer[0].address.to_string()).unwrap();
         let head = format!(
             "{what} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Type: application/json\r\n\
              Content-Length: 100\r\n\r\n"
@@ -110,7 +110,7 @@ async fn a_withheld_body_returns_408() {
 async fn malformed_http_gets_a_problem_document() {
     let cluster = shared();
     let ask = |request: &[u8]| {
-        let mut stream = TcpStream::connect(cluster.file.buyer[0].address).unwrap();
+        let mut stream = TcpStream::connect(cluster.file.buyer[0].address.to_string()).unwrap();
         stream.write_all(request).unwrap();
         let mut answer = Vec::new();
         // Unread input may cause a reset after the response.
@@ -156,7 +156,7 @@ async fn assert_a_late_body_renews_the_deadline(cluster: &Cluster, seller: &User
         body.len()
     );
     until("the item is put on sale", async || {
-        let mut stream = TcpStream::connect(cluster.file.seller[0].address).unwrap();
+        let mut stream = TcpStream::connect(cluster.file.seller[0].address.to_string()).unwrap();
         stream.write_all(head.as_bytes()).unwrap();
         tokio::time::sleep(Duration::from_millis(DATABASE_TIMEOUT_MS + 200)).await;
         stream.write_all(body.as_bytes()).unwrap();

@@ -28,7 +28,7 @@ async fn a_login_with_a_bom_and_a_half_close_gets_an_uncacheable_token() {
     let buyer = User::buyer(&shared()).await;
     let body = format!("\u{feff}{}", json!({"username": buyer.username, "password": "secret"}));
     let head = "POST /v1/sessions HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length";
-    let mut stream = TcpStream::connect(buyer.cluster.file.buyer[0].address).await.unwrap();
+    let mut stream = TcpStream::connect(buyer.cluster.file.buyer[0].address.to_string()).await.unwrap();
     stream.write_all(format!("{head}: {}\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
     stream.shutdown().await.unwrap();
     let mut answer = String::new();

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use agora_db_client::{Customer, Database, Product};
 use agora_frontends::payment::PaymentClient;
-use agora_proto::customer::{self, GetUnfinished};
-use agora_proto::product::{self, GetTotals, Totals};
+use agora_proto::v1::customer::{self, GetUnfinished};
+use agora_proto::v1::product::{self, GetTotals, Totals};
 use serde_json::Value;
 
 use crate::api::User;

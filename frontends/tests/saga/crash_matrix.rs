@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_proto::product::{self, ReleaseReservation};
+use agora_proto::v1::product::{self, ReleaseReservation};
 use bytes::Bytes;
 use serde_json::json;
 use tokio::task::JoinHandle;
@@ -312,7 +312,7 @@ impl Market {
         let frontends = file.buyer.iter().chain(&file.seller);
         if let Some(frontend) = frontends.into_iter().find(|endpoint| endpoint.name == name) {
             self.cluster.wait_for(&format!("http://{}/readyz", frontend.address));
-        } else if name == file.financial.name {
+        } else if name == file.financial.members[0].name {
             self.cluster.wait_for(&format!("{}/healthz", self.financial()));
         } else {
             self.cluster.wait_for_node(name).await;
@@ -320,7 +320,7 @@ impl Market {
     }
 
     fn financial(&self) -> String {
-        format!("http://{}", self.cluster.file.financial.address)
+        format!("http://{}", self.cluster.file.financial.members[0].address)
     }
 
     /// Retries a purchase through this frontend until its outcome is known.

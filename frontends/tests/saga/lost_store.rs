@@ -1,10 +1,8 @@
 //! Purchases, carts and orders across the loss of a whole store.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agora_net::{Dialer, HostPort};
-use agora_proto::message;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, RecoverRequest};
 use serde_json::json;
@@ -27,12 +25,11 @@ async fn empty(cluster: &Cluster, name: &str, server: &str) {
     .await;
 }
 
-async fn accept_loss(cluster: &Cluster, node: SocketAddr) {
-    let mut client =
-        ShopClient::new(Dialer::default().connect_lazy(&HostPort::from(node).endpoint().unwrap()));
+async fn accept_loss(cluster: &Cluster, node: &HostPort) {
+    let mut client = ShopClient::new(Dialer::default().connect_lazy(&node.endpoint().unwrap()));
     let group = client.describe(DescribeRequest::default()).await.unwrap().into_inner().group;
     until("it is recovered", async || {
-        client.clone().recover(message!(RecoverRequest { group })).await.is_ok()
+        client.clone().recover(RecoverRequest { group, ..Default::default() }).await.is_ok()
     })
     .await;
     cluster.wait_for(&format!("{}/readyz", cluster.buyers[0]));
@@ -41,7 +38,7 @@ async fn accept_loss(cluster: &Cluster, node: SocketAddr) {
 async fn start() -> (Arc<Cluster>, Points, String) {
     let points = Points::listen().await;
     let cluster = Arc::new(Cluster::start(Shape { crash_points: Some(points.address), ..Shape::SMALL }));
-    let financial = format!("http://{}", cluster.file.financial.address);
+    let financial = format!("http://{}", cluster.file.financial.members[0].address);
     (cluster, points, financial)
 }
 
@@ -72,7 +69,7 @@ async fn the_loss_of_the_product_database_costs_no_buyer_money() {
     cluster.wait_for(&format!("{}/healthz", cluster.buyers[1]));
     api.at(&cluster.buyers[1]).get("/purchases").await.ok(200);
 
-    accept_loss(&cluster, cluster.file.product[0].address).await;
+    accept_loss(&cluster, &cluster.file.product[0].address).await;
     buy("paid").send().await.problem(409, "insufficient_stock");
     assert_eq!(api.get("/cart").await.ok(200)["total"], "0.00");
     remove().send().await.ok(200);
@@ -95,7 +92,7 @@ async fn a_run_that_outlives_its_purchase_voids_it_and_an_emptied_ledger_is_not_
     let paid = points.held("authorized", ANY).await;
     points.disarm("authorized", ANY);
     empty(&cluster, "customer-1", &cluster.buyers[0]).await;
-    accept_loss(&cluster, cluster.file.customer[0].address).await;
+    accept_loss(&cluster, &cluster.file.customer[0].address).await;
     drop(paid);
     until("it is voided", async || audit::ledger(&financial).await["charged"]["count"] == 0).await;
 

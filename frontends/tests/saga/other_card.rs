@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use agora_proto::common::Idempotency;
-use agora_proto::customer::{BeginPurchase, Command, command};
 use agora_proto::key_hash;
+use agora_proto::v1::customer::{BeginPurchase, Command, command};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::task::JoinHandle;
@@ -36,7 +36,7 @@ impl Checkout {
     }
 
     fn financial(&self) -> String {
-        format!("http://{}", self.cluster.file.financial.address)
+        format!("http://{}", self.cluster.file.financial.members[0].address)
     }
 
     async fn buy(&self) -> Answer {
@@ -137,7 +137,7 @@ async fn a_purchase_begun_with_the_legacy_card_mark_can_be_retried() {
         body: Some(command::Body::BeginPurchase(BeginPurchase {
             token_hash: Sha256::digest(token).to_vec().into(),
             purchase_id: id.as_bytes().to_vec().into(),
-            only_go_on: false,
+            resume_only: false,
         })),
         ..Command::default()
     };

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use agora_db_client::{Customer, Database};
 use agora_proto::common::{Code, ItemId, Refusal, Role};
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::{
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::{
     AbortPurchase, AddToCart, BeginPurchase, Command, CreateAccount, GetPurchase, OpenSession, PurchaseState,
     Query, query, response,
 };
@@ -45,7 +45,7 @@ async fn owe_voids(customers: &Database<Customer>, points: &Points, user_id: u64
         points.arm("claimed", &id.to_string());
         let purchase_id = Bytes::copy_from_slice(id.as_bytes());
         let (token_hash, begun) = (token_hash.clone(), purchase_id.clone());
-        let begin = BeginPurchase { token_hash, purchase_id: begun, only_go_on: false };
+        let begin = BeginPurchase { token_hash, purchase_id: begun, resume_only: false };
         change(customers, Change::BeginPurchase(begin)).await;
         let reason = Some(Refusal::new(Code::Unavailable, "the financial service can't be reached"));
         let abort = AbortPurchase { purchase_id, reason, void_owed: true };
@@ -105,7 +105,7 @@ async fn recovery_does_not_wait_for_pending_voids() {
     assert_eq!(elsewhere.get(&format!("/items/{item}")).await.ok(200)["quantity"], 10, "nothing is held");
 
     cluster.run("financial");
-    let financial = format!("http://{}", cluster.file.financial.address);
+    let financial = format!("http://{}", cluster.file.financial.members[0].address);
     cluster.wait_for(&format!("{financial}/healthz"));
     voids.iter().for_each(|id| points.disarm("claimed", &id.to_string()));
     drop(paused_void);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use agora_frontends::financial::{Decisions, serve};
+use agora_db_node::financial::{Decisions, serve};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -123,7 +123,11 @@ async fn a_lost_approval_is_voided_and_the_key_can_be_retried() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     cluster.kill("financial");
     let data = tempfile::tempdir().unwrap();
-    let proxy = FaultyProxy::in_place_of(cluster.file.financial.address, data.path()).await;
+    let proxy = FaultyProxy::in_place_of(
+        cluster.file.financial.members[0].address.to_string().parse().unwrap(),
+        data.path(),
+    )
+    .await;
     let seller = User::seller(&cluster).await;
     let mut carts = Vec::new();
     for (price, _) in FAULTS {
@@ -169,7 +173,11 @@ async fn a_key_allows_sixteen_attempts() {
     let cluster = Arc::new(Cluster::start(Shape { frontends: 1, ..Shape::SMALL }));
     cluster.kill("financial");
     let data = tempfile::tempdir().unwrap();
-    let proxy = FaultyProxy::in_place_of(cluster.file.financial.address, data.path()).await;
+    let proxy = FaultyProxy::in_place_of(
+        cluster.file.financial.members[0].address.to_string().parse().unwrap(),
+        data.path(),
+    )
+    .await;
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let mut offer = lamp(category());
     offer["price"] = json!("1.05");
@@ -190,7 +198,7 @@ async fn a_key_allows_sixteen_attempts() {
 async fn a_charge_whose_frontend_died_is_voided_even_if_the_repeat_finds_no_financial_service() {
     let points = Points::listen().await;
     let cluster = Arc::new(Cluster::start(Shape { crash_points: Some(points.address), ..Shape::SMALL }));
-    let financial = format!("http://{}", cluster.file.financial.address);
+    let financial = format!("http://{}", cluster.file.financial.members[0].address);
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let item = seller.sell(lamp(category())).await;
     buyer.add_to_cart(&item, 4).await;
@@ -248,6 +256,6 @@ async fn the_reserved_price_survives_item_changes_and_a_crash() {
     assert_eq!((&made["total"], &made["lines"][0]["price"]), (&json!("25.00"), &json!("12.50")));
     let buyer = User { api: elsewhere, ..buyer };
     assert_eq!(History::of(&buyer).await.cents, 2_500);
-    let financial = format!("http://{}", cluster.file.financial.address);
+    let financial = format!("http://{}", cluster.file.financial.members[0].address);
     audit::balance(&cluster, &financial, &[&buyer]).await;
 }

@@ -44,7 +44,7 @@ async fn a_payment_that_races_with_compensation_is_voided() {
     lucky.await.unwrap().unwrap().problem(409, "insufficient_stock");
 
     audit::all_finished(&cluster).await;
-    let financial = format!("http://{}", cluster.file.financial.address);
+    let financial = format!("http://{}", cluster.file.financial.members[0].address);
     audit::balance(&cluster, &financial, &[&buyer]).await;
     assert_eq!(audit::ledger(&financial).await["charged"]["count"], 0);
 }

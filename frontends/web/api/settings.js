@@ -5,5 +5,5 @@ const dataset = globalThis.document?.documentElement.dataset ?? {};
 
 export const publicCatalog = dataset.publicCatalog === "true";
 export const feedbackNeedsPurchase = dataset.feedbackNeedsPurchase === "true";
-/** An ISO 4217 code. The page of an older frontend has none. */
+/** An ISO 4217 code. */
 export const currency = dataset.currency ?? "USD";

@@ -40,7 +40,7 @@ use crate::readings::{OrderReadings, Part, Readings};
 /// Further violations of a check are only counted.
 const VIOLATIONS_MAX: usize = 20;
 /// The maximum number of operations shown with a violation.
-pub const EVIDENCE_MAX: usize = 40;
+pub(crate) const EVIDENCE_MAX: usize = 40;
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -185,17 +185,8 @@ pub fn check_final_state(
     checks
 }
 
-/// Like [`check_final_state`], without the final state of orders. It takes a cancellation or refund of unknown
-/// outcome to have had no effect, so use it only on histories that have none.
-#[must_use]
-pub fn check_readings(history: &[Event], readings: &Readings, people: &People) -> Vec<Check> {
-    let sold = refunds::without_restocked(history, readings, &OrderReadings::default());
-    check_accounts(history, readings, &sold, people)
-}
-
 /// Compares the sellers' feeds with the final state, if that has the accounts. Each feed must have been read to its end
 /// after the last call took effect.
-#[doc(hidden)]
 #[must_use]
 pub fn check_final_feeds(history: &[Event], readings: &Readings, orders: &OrderReadings) -> Option<Check> {
     readings.has(Part::Accounts).then(|| feeds::check(history, readings, orders))

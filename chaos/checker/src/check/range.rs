@@ -18,14 +18,14 @@ impl Range {
     }
 
     /// Adds a term that may or may not apply.
-    pub fn add_optional(&mut self, amount: impl Into<i128>) {
+    pub(crate) fn add_optional(&mut self, amount: impl Into<i128>) {
         let amount = amount.into();
         self.min += amount.min(0);
         self.max += amount.max(0);
     }
 
     /// Adds the term of an operation that succeeded or is in doubt.
-    pub fn add_for(&mut self, event: &Event, amount: impl Into<i128>) {
+    pub(crate) fn add_for(&mut self, event: &Event, amount: impl Into<i128>) {
         if event.is_ok() { self.add(amount) } else { self.add_optional(amount) }
     }
 

@@ -51,7 +51,7 @@ impl<K: Eq + Hash> Restocks<K> {
     }
 
     /// The units certainly back before the event began.
-    pub fn fewest(&self, event: &Event, key: &K) -> u64 {
+    pub(crate) fn fewest(&self, event: &Event, key: &K) -> u64 {
         self.0.get(key).map_or(0, |returned| returned.done.before(event.start_ns))
     }
 

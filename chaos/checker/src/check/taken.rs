@@ -129,7 +129,7 @@ impl<'a> Added<'a> {
         items.map(move |(item, sums)| (*item, sums.until(at_ns)))
     }
 
-    pub fn units_until(&self, cart: &str, item: ItemId, at_ns: u64) -> u64 {
+    pub(crate) fn units_until(&self, cart: &str, item: ItemId, at_ns: u64) -> u64 {
         self.0.get(cart).and_then(|items| items.get(&item)).map_or(0, |sums| sums.until(at_ns))
     }
 }

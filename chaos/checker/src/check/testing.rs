@@ -75,13 +75,13 @@ impl Open<'_> {
     }
 
     /// Sets the response to an item with this price and stock.
-    pub fn showing(mut self, cents: u64, quantity: u64) -> Self {
+    pub(crate) fn showing(mut self, cents: u64, quantity: u64) -> Self {
         let item_id = self.event.item().unwrap_or_default();
         self.event.answer = Answer::Item(seen(item_id, "lamp", cents, quantity));
         self
     }
 
-    pub fn returning_thumbs(mut self, thumbs_up: u64, thumbs_down: u64) -> Self {
+    pub(crate) fn returning_thumbs(mut self, thumbs_up: u64, thumbs_down: u64) -> Self {
         self.event.answer = Answer::Feedback(Feedback { thumbs_up, thumbs_down });
         self
     }
@@ -94,7 +94,7 @@ impl Open<'_> {
         self.fail_with("refused");
     }
 
-    pub fn fail_with(mut self, code: &str) {
+    pub(crate) fn fail_with(mut self, code: &str) {
         self.event.outcome = Outcome::Fail;
         self.event.answer = Answer::Refused { code: code.into() };
         self.history.events.push(self.event);
@@ -133,7 +133,7 @@ impl History {
         self.open(client, Action::AddItem(offer), format!("seller:{client}"), Answer::Registered(registered))
     }
 
-    pub fn add_equal_item(
+    pub(crate) fn add_equal_item(
         &mut self,
         client: u32,
         id: ItemId,
@@ -148,17 +148,29 @@ impl History {
         open
     }
 
-    pub fn add_units_returning(&mut self, client: u32, id: ItemId, delta: i64, quantity: u64) -> Open<'_> {
+    pub(crate) fn add_units_returning(
+        &mut self,
+        client: u32,
+        id: ItemId,
+        delta: i64,
+        quantity: u64,
+    ) -> Open<'_> {
         let mut open = self.add_units(client, id, delta);
         open.event.answer = Answer::Units(UnitsOnSale { item_id: id, quantity });
         open
     }
 
-    pub fn see_units(&mut self, client: u32, id: ItemId, quantity: u64) -> Open<'_> {
+    pub(crate) fn see_units(&mut self, client: u32, id: ItemId, quantity: u64) -> Open<'_> {
         self.open(client, Action::GetItem, id.to_string(), Answer::Item(seen(id, "lamp", 100, quantity)))
     }
 
-    pub fn see_thumbs(&mut self, client: u32, id: ItemId, thumbs_up: u64, thumbs_down: u64) -> Open<'_> {
+    pub(crate) fn see_thumbs(
+        &mut self,
+        client: u32,
+        id: ItemId,
+        thumbs_up: u64,
+        thumbs_down: u64,
+    ) -> Open<'_> {
         let item = ItemSeen { thumbs_up, thumbs_down, ..seen(id, "lamp", 100, 1) };
         self.open(client, Action::GetItem, id.to_string(), Answer::Item(item))
     }
@@ -167,7 +179,7 @@ impl History {
         self.open(client, Action::SetPrice(Cents(cents)), id.to_string(), Answer::Nothing)
     }
 
-    pub fn add_units(&mut self, client: u32, id: ItemId, delta: i64) -> Open<'_> {
+    pub(crate) fn add_units(&mut self, client: u32, id: ItemId, delta: i64) -> Open<'_> {
         self.open(client, Action::AddUnits(delta), id.to_string(), Answer::Nothing)
     }
 
@@ -181,7 +193,7 @@ impl History {
     }
 
     /// Reads a seller's units sold.
-    pub fn see_sold(&mut self, client: u32, seller_id: u64, items_sold: u64) -> Open<'_> {
+    pub(crate) fn see_sold(&mut self, client: u32, seller_id: u64, items_sold: u64) -> Open<'_> {
         let rating =
             Rating { seller_id, display_name: String::new(), thumbs_up: 0, thumbs_down: 0, items_sold };
         self.open(client, Action::GetSellerRating, format!("seller:{seller_id}"), Answer::Rating(rating))
@@ -202,7 +214,7 @@ impl History {
     }
 
     /// Ten lamps at 1.00, of which client 1 has bought two in purchase `p1`.
-    pub fn with_order() -> Self {
+    pub(crate) fn with_order() -> Self {
         let mut history = History::default();
         history.add_item(0, item(1), "lamp", 100, 10).ok();
         history.buy(1, &[(item(1), 2)], &purchase("p1", &[(item(1), 100, 2)])).ok();
@@ -215,16 +227,16 @@ impl History {
         self.open(client, change.action(), LineId::new("p1", item(1)).key(), Answer::Nothing)
     }
 
-    pub fn see_line(&mut self, seen: &LineSeen) -> Open<'_> {
+    pub(crate) fn see_line(&mut self, seen: &LineSeen) -> Open<'_> {
         self.open(1, Action::GetKeyword, LineId::new("p1", item(1)).key(), seen.answer())
     }
 
     /// Reads the feed of the seller of every [`purchase`].
-    pub fn read_feed(&mut self, client: u32, page: &[&str]) -> Open<'_> {
+    pub(crate) fn read_feed(&mut self, client: u32, page: &[&str]) -> Open<'_> {
         self.read_feed_of(100, client, page)
     }
 
-    pub fn read_feed_of(&mut self, seller_id: u64, client: u32, page: &[&str]) -> Open<'_> {
+    pub(crate) fn read_feed_of(&mut self, seller_id: u64, client: u32, page: &[&str]) -> Open<'_> {
         let page = page.iter().map(|text| (*text).to_owned()).collect();
         self.open(client, Action::GetKeyword, feed::key(seller_id), Answer::Keywords(page))
     }
@@ -239,7 +251,7 @@ impl History {
     }
 
     /// Logs in to another client's account.
-    pub fn login_as(&mut self, client: u32, account: u32) -> Open<'_> {
+    pub(crate) fn login_as(&mut self, client: u32, account: u32) -> Open<'_> {
         self.sessions_opened += 1;
         self.sessions.insert(client, self.sessions_opened);
         let answer = Answer::User { user_id: account.into() };
@@ -279,7 +291,7 @@ impl History {
         self.save_cart_of(client, client, returned)
     }
 
-    pub fn save_cart_of(&mut self, client: u32, account: u32, returned: u64) -> Open<'_> {
+    pub(crate) fn save_cart_of(&mut self, client: u32, account: u32, returned: u64) -> Open<'_> {
         let answer = Answer::Saved(SavedCart { saved_version: returned });
         self.open(client, Action::SaveCart(None), format!("cart:{account}"), answer)
     }

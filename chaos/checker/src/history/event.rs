@@ -67,7 +67,7 @@ impl Event {
 
     /// The items in the response.
     #[must_use]
-    pub fn items_seen(&self) -> &[ItemSeen] {
+    pub(crate) fn items_seen(&self) -> &[ItemSeen] {
         match (&self.action, &self.answer) {
             (Action::GetItem | Action::SetPrice(_), Answer::Item(item)) => std::slice::from_ref(item),
             (Action::ListItems | Action::SearchItems { .. }, Answer::Items(items)) => items,

@@ -3,7 +3,6 @@
 mod action;
 mod answer;
 mod event;
-#[doc(hidden)]
 pub mod feed;
 mod orders;
 mod reader;

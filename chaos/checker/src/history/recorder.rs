@@ -96,7 +96,7 @@ impl Recorder {
     }
 
     /// Counts a call that got no response, even if it is then retried.
-    pub fn add_error(&self, error: &Error) {
+    pub(crate) fn add_error(&self, error: &Error) {
         // Strip what varies: the frontend, the attempts and the duration.
         let text = error.to_string();
         let kind = text.split([':', '(']).next().unwrap_or_default().trim().to_owned();
@@ -107,7 +107,6 @@ impl Recorder {
     }
 
     /// Like [`Self::add_error`], and remembers when the call began.
-    #[doc(hidden)]
     pub fn add_error_at(&self, start_ns: u64, error: &Error) {
         self.add_error(error);
         let last = &mut self.state.lock().last_error;
@@ -115,7 +114,6 @@ impl Recorder {
     }
 
     /// The error of a call that began at `from_ns` or later, and got no response.
-    #[doc(hidden)]
     pub fn error_since(&self, from_ns: u64) -> Option<String> {
         self.state
             .lock()
@@ -141,7 +139,6 @@ impl Recorder {
     }
 
     /// Reads the operations so far, in completion order. Clients wait meanwhile.
-    #[doc(hidden)]
     pub fn inspect<T>(&self, read: impl FnOnce(&[Event]) -> T) -> T {
         read(&self.state.lock().events)
     }

@@ -20,7 +20,7 @@ libfuzzer_sys::fuzz_target!(|file: &[u8]| {
 
 fn read(file: &[u8]) {
     let Ok(mut archive) = Archive::from_stream(file, &env::temp_dir()) else { return };
-    let _ = archive.cluster_config();
+    let _ = archive.config();
     let Ok(books) = Books::read(&mut archive) else { return };
     let _ = books.audit();
     for table in [Table::Items, Table::Accounts, Table::Purchases, Table::Charges, Table::Refunds] {

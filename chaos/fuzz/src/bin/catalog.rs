@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use agora_catalog::{Catalog, Import, ImportOptions, LongNames, Offer};
+use agora_catalog::{Import, ImportOptions, LongNames, Offer};
 use agora_proto::limits;
 
 libfuzzer_sys::fuzz_target!(|file: &[u8]| {
@@ -48,12 +48,16 @@ fn check_limits(Offer { item, details, .. }: &Offer) {
 }
 
 fn check_export(file: &[u8]) {
-    let Ok(Catalog { mut items, .. }) = Catalog::read(file, LongNames::Truncate) else { return };
+    let options = ImportOptions { long_names: LongNames::Truncate, ..ImportOptions::default() };
+    let items = |import: Import| Vec::from_iter(import.offers.into_iter().map(|offer| offer.item));
+    let Ok(mut offered) = Import::read(file, &options).map(items) else { return };
     // Spaces around a name do not survive, and are not part of an item's identity.
-    for item in &mut items {
+    for item in &mut offered {
         item.name = item.name.trim().to_owned();
     }
-    let export = agora_catalog::write(&items);
-    let read = Catalog::read(export.as_bytes(), LongNames::Refuse);
-    assert_eq!(read.map(|catalog| catalog.items), Ok(items), "{export}");
+    // One at a time, because items that differ only in their details would merge.
+    for item in offered {
+        let export = agora_catalog::write([(Default::default(), &item, &Default::default())]);
+        assert_eq!(Import::read(export.as_bytes(), &options).map(items), Ok(vec![item]), "{export}");
+    }
 }

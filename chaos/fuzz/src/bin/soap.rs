@@ -3,6 +3,6 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|message: &[u8]| {
-    agora_frontends::fuzz_soap_request(message);
+    agora_db_node::financial::fuzz::fuzz_soap_request(message);
     agora_frontends::fuzz_soap_reply(message);
 });

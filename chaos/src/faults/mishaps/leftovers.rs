@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use agora_admin::internal::{provide, set_ledger_members, write_file};
-use agora_cluster::internal::{restore, snapshot};
-use agora_process::internal::ClusterConfig;
-use agora_process::{LIFELINE_VARIABLE, Role};
+use agora_admin::addresses::set_ledger_members;
+use agora_admin::certificates::provide;
+use agora_admin::write_file;
+use agora_backup::{restore, snapshot};
+use agora_runtime::{ClusterConfig, LIFELINE_VARIABLE, Role};
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::Instant;
@@ -38,7 +39,7 @@ impl Operator<'_> {
                 self.begin(self.step.fault, &alone);
                 self.kill(&alone).await?;
                 for name in &alone {
-                    let recovered = agora_db_node::internal::recover(&config, name, &other.data).await;
+                    let recovered = agora_db_node::recover(&config, name, &other.data).await;
                     recovered.map_err(|error| self.failed(error))?;
                 }
                 self.start_on(other.data, &alone).await?;

@@ -15,9 +15,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
 use agora_proto::alarm;
+use agora_runtime::{ClusterConfig, Role};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -177,7 +176,7 @@ fn round(rng: &mut StdRng) -> Vec<(Mishap, Role)> {
 }
 
 /// The first mishap happens only once, since it needs a ledger of one.
-pub(super) fn steps(length: Duration, rng: &mut StdRng) -> Vec<(Step, Mishap)> {
+pub(super) fn steps(length: Duration, rng: &mut StdRng) -> Vec<Step> {
     let mut pending = VecDeque::from(round(rng));
     pending.push_front((LeftoverCaller, Role::Financial));
     let (mut at, mut steps, patient_steps) =
@@ -186,7 +185,16 @@ pub(super) fn steps(length: Duration, rng: &mut StdRng) -> Vec<(Step, Mishap)> {
         let (target, patient) = (mishap.target(role), steps.len() < patient_steps);
         let lasts =
             Duration::from_millis(rng.random_range(if patient { FIRST_ROUND_LASTS_MS } else { LASTS_MS }));
-        steps.push((Step { at, fault: Fault::Wipe, target, pick: rng.random(), patient, lasts }, mishap));
+        steps.push(Step {
+            at,
+            fault: Fault::Wipe,
+            target,
+            pick: rng.random(),
+            patient,
+            lasts,
+            gray: None,
+            mishap: Some(mishap),
+        });
         at += if patient { FIRST_ROUND_EVERY } else { lasts + PAUSE };
         if pending.is_empty() {
             pending.extend(round(rng));
@@ -208,8 +216,8 @@ mod tests {
         for seed in 0..40 {
             let certain = |seconds| {
                 let steps = steps(Duration::from_secs(seconds), &mut StdRng::seed_from_u64(seed));
-                let patient = steps.into_iter().filter(|(step, _)| step.patient);
-                patient.map(|(step, mishap)| (mishap, step.target.role()))
+                let patient = steps.into_iter().filter(|step| step.patient);
+                patient.map(|step| (step.mishap.unwrap(), step.target.role()))
             };
             assert_eq!(certain(60).collect::<HashSet<_>>().len(), 10 * 3 + HARMLESS.len() + 1);
             let (mishaps, roles): (HashSet<_>, HashSet<_>) = certain(20).unzip();

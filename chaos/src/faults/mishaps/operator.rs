@@ -4,15 +4,13 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use agora_admin::Access;
-use agora_admin::internal::write_file;
+use agora_admin::{Access, write_file};
 use agora_checker::history::Recorder;
-use agora_cluster::Cluster;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_launcher::Cluster;
 use agora_proto::alarm;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description};
+use agora_runtime::{ClusterConfig, Role};
 use futures::future::try_join_all;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -38,7 +36,7 @@ pub(super) struct Operator<'a> {
 
 impl Operator<'_> {
     /// Causes and repairs the mishap. Adds the violations to `wrong`.
-    pub async fn run_with_alarm(
+    pub(crate) async fn run_with_alarm(
         &self,
         alarm: alarm::Kind,
         wrong: &mut Vec<String>,
@@ -95,7 +93,7 @@ impl Operator<'_> {
 
     /// Copies the directories, and waits until another store knows of later writes. Nothing can tell a younger copy of
     /// a whole store from the original.
-    pub async fn take_old_copies(&self, victims: &[String]) -> Result<(), InjectError> {
+    pub(crate) async fn take_old_copies(&self, victims: &[String]) -> Result<(), InjectError> {
         self.begin(Fault::Kill, victims);
         self.kill(victims).await?;
         self.change(victims, files::keep_copy).await?;

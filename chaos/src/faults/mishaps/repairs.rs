@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use agora_cluster::Checksums;
+use agora_admin::Checksums;
 use agora_proto::alarm::Kind;
-use agora_storage::internal::Repair;
+use agora_storage::Repair;
 use tokio::time::{Instant, sleep};
 
 use super::operator::Operator;
@@ -93,7 +93,7 @@ impl Operator<'_> {
             None => Ok(()),
         };
         loop {
-            let status = self.cluster.probe(Checksums::Skip).await;
+            let status = self.cluster.status(Checksums::Skip).await;
             keep_their_data()?;
             let mut nodes = status.processes.iter().filter(|node| victims.contains(&node.name));
             match nodes.find(|node| node.lasting_alarm().is_none()) {
@@ -114,7 +114,7 @@ impl Operator<'_> {
         loop {
             // A probe is not atomic, so two alarms overlap for certain only if both repairs began before it.
             let repairs = Vec::from_iter(victims.iter().map(|name| self.repairs(name)));
-            let status = self.cluster.probe(Checksums::Skip).await;
+            let status = self.cluster.status(Checksums::Skip).await;
             let nodes = || status.processes.iter().filter(|node| victims.contains(&node.name));
             let (pids, names) = (Vec::from_iter(nodes().map(|node| node.pid)), victims.join(" and "));
             if *first_pids.get_or_insert_with(|| pids.clone()) != pids {

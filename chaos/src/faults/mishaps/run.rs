@@ -8,14 +8,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::operator::{Operator, WORK_FOR};
 use super::verdict::expect_healthy;
-use crate::faults::{InjectError, Injector, Schedule};
+use crate::faults::{InjectError, Injector, Plan};
 use crate::subject::Subject;
 
 impl Injector {
     /// Like [`Injector::carry_out`], but ends at the first violation. `stop` leaves the current mishap unrepaired.
     pub(crate) async fn carry_out_mishaps(
         &self,
-        schedule: &Schedule,
+        plan: &Plan,
         recorder: &Recorder,
         stop: &CancellationToken,
     ) -> (Result<(), InjectError>, Option<Check>) {
@@ -24,8 +24,8 @@ impl Injector {
         let all = async {
             let verdict = expect_healthy(cluster, &[], self.ready_within).await;
             wrong.extend(verdict.err().map(|what| format!("before any mishap, {what}")));
-            for (step, &mishap) in schedule.plan.steps.iter().zip(&schedule.mishaps) {
-                let is_over = !step.patient && began.elapsed() > schedule.plan.length;
+            for (step, mishap) in plan.steps.iter().filter_map(|step| Some((step, step.mishap?))) {
+                let is_over = !step.patient && began.elapsed() > plan.length;
                 let Some(role) = step.target.role().filter(|_| wrong.is_empty() && !is_over) else { break };
                 sleep_until(began + step.at).await;
                 if recorder.full().is_cancelled() {

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use agora_admin::{Access, Checksums, Health, Level, Prober};
-use agora_cluster::Cluster;
-use agora_cluster::internal::health_of;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_cluster::health_of;
+use agora_launcher::Cluster;
 use agora_proto::alarm::Kind;
+use agora_runtime::{ClusterConfig, Role};
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -58,7 +57,7 @@ pub(super) async fn expect_unhealthy(
 ) -> Result<(), String> {
     let (began, mut unaware) = (Instant::now(), victims.to_vec());
     loop {
-        let status = cluster.probe(Checksums::Skip).await;
+        let status = cluster.status(Checksums::Skip).await;
         unaware.retain(|name| !status.processes.iter().any(|it| it.name == *name && it.has(alarm)));
         if let Some(least) = least_level(mishap, unaware.len()) {
             let health = health(cluster).await;
@@ -87,7 +86,7 @@ pub(super) async fn expect_serving(
     within: Duration,
 ) -> Result<(), String> {
     loop {
-        let status = cluster.probe(Checksums::Skip).await;
+        let status = cluster.status(Checksums::Skip).await;
         if let Some(node) =
             status.processes.iter().find(|it| it.has(Kind::Foreign) && !victims.contains(&it.name))
         {

@@ -1,6 +1,6 @@
 //! Cart output.
 
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 use serde_json::json;
 
 use crate::Error;

@@ -1,6 +1,6 @@
 //! The output of `buyer buy`, `purchases` and `feedback`.
 
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 use serde_json::json;
 
 use crate::cli::failure::CliError;

@@ -76,8 +76,6 @@ pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) ->
             human: format!("No keyword matches. Text matches:\n{}", output.human),
             ..output
         }),
-        // An older frontend has no text search.
-        Err(error) if error.code() == Some("invalid_field") => show(by_keyword?),
         Err(error) => Err(error.into()),
     }
 }

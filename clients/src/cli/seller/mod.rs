@@ -233,6 +233,6 @@ impl Program for Seller {
 
 async fn csv(client: &SellerClient, search: &str, paging: Paging) -> Result<Output, CliError> {
     let rows = items::rows(items::own(client, search, &paging.whole()).await?.0);
-    let csv = agora_catalog::write_detailed(rows.iter().map(|(id, item, details)| (*id, item, details)));
+    let csv = agora_catalog::write(rows.iter().map(|(id, item, details)| (*id, item, details)));
     Output::new(&csv, &json!({ "csv": csv }))
 }

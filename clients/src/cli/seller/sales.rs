@@ -1,6 +1,6 @@
 //! `seller sales` and `seller sale`.
 
-use agora_proto::internal::Currency;
+use agora_proto::Currency;
 use serde_json::json;
 
 use crate::cli::failure::CliError;

@@ -13,11 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agora_group::internal::{List, check_lists};
-use agora_group::{catch_history_failure, temporary_history};
+use agora_group::{List, catch_history_failure, check_lists, temporary_history};
 use agora_machine::{History, Record, StateMachine};
-use agora_process::internal::ClusterConfig;
 use agora_proto::snapshot::Records;
+use agora_runtime::ClusterConfig;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use prost::Message;
@@ -231,8 +230,7 @@ impl Archive {
     ///
     /// # Errors
     /// It is unreadable or invalid.
-    #[doc(hidden)]
-    pub fn cluster_config(&mut self) -> anyhow::Result<ClusterConfig> {
+    pub fn config(&mut self) -> anyhow::Result<ClusterConfig> {
         let mut read = || {
             ensure!(self.lengths[Section::Config as usize] <= CONFIG_BYTES_MAX, "it exceeds 1 MiB");
             let config = ClusterConfig::parse_toml(&io::read_to_string(self.section(Section::Config)?)?)?;

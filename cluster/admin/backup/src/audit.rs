@@ -26,7 +26,6 @@ const LISTED_MAX: usize = 10_000;
 
 /// The result of an audit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Audit {
     /// Whether there is no mismatch.
     pub balanced: bool,
@@ -60,7 +59,6 @@ pub struct Mismatch {
 /// The checks of an audit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum MismatchKind {
     /// Units taken from stock against units bought.
     Stock,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agora_proto::common::{ItemId, Role};
-use agora_proto::message;
 use agora_proto::v1::customer::{Purchase, PurchaseLine, PurchaseState, Refund, RefundStep};
 use agora_proto::v1::product::{Reservation, ReservationState, ReservedLine, ReturnLine};
 
@@ -209,25 +208,18 @@ fn a_flood_of_mismatches_is_counted_instead_of_listed() {
     assert_eq!(audit.mismatches[10_000].to_string(), "charge: and 5 more");
 }
 
-#[test]
-fn a_ledger_is_rebuilt_with_its_witness_last() {
-    let mut books = sold();
-    books.purchases.extend(["a", "z"].map(|id| (id.into(), books.purchases["p"].clone())));
-    let books = books.finish();
-    let order = |witness| books.paid(witness).map(|charge| charge.transaction_id).collect::<String>();
-    assert_eq!([None, Some("p"), Some("newer")].map(order), ["apz", "azp", "apz"]);
-}
-
 const LINE: &str = "p/3-17";
 
 /// The purchase was cancelled, and its saga has made `steps` of its two changes to the other stores.
 fn cancelled(pending: RefundStep, steps: usize) -> Books {
     let mut books = sold();
     let line = books.purchases["p"].lines.first().cloned();
-    books.refunds.insert(LINE.into(), message!(Refund { line, restock: true, pending: pending.into() }));
+    books
+        .refunds
+        .insert(LINE.into(), Refund { line, restock: true, pending: pending.into(), ..Default::default() });
     books.accounts.insert((Role::Buyer, 1), 0);
     if steps > 0 {
-        books.returns.insert(LINE.into(), message!(ReturnLine { restocked: 2 }));
+        books.returns.insert(LINE.into(), ReturnLine { restocked: 2, ..Default::default() });
         (books.units_sold, books.sold_by_seller) = (0, BTreeMap::new());
     }
     if steps > 1 {

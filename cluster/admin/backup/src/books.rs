@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use agora_customer::CustomerDb;
 use agora_group::catch_history_failure;
-use agora_ledger::call::refund_id;
+use agora_ledger::requests::refund_id;
 use agora_ledger::{Entry, Posting, RefundEntry, State, snapshot};
 use agora_machine::{History, HistoryTable, Order, TableId};
 use agora_product::ProductDb;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use anyhow::{Context, ensure};
 
 use crate::archive::Archive;

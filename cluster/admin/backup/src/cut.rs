@@ -13,14 +13,12 @@
 
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::Survey;
-use agora_admin::{Access, Prober};
+use agora_admin::{Access, Prober, Survey};
 use agora_db_node::service::HOLD_MAX;
-use agora_ledger::internal::SNAPSHOT_PATH;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
 use agora_proto::admin::{Drained, HoldRequest};
+use agora_proto::financial::SNAPSHOT_PATH;
 use agora_proto::shop::{HEADER, Wanted};
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};

@@ -22,7 +22,6 @@ const DATE_MAX_MS: u64 = 253_402_300_799_999;
 
 /// A table to export.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-#[non_exhaustive]
 pub enum Table {
     /// Items, including those that are sold out.
     Items,
@@ -38,7 +37,6 @@ pub enum Table {
 
 /// An output format.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-#[non_exhaustive]
 pub enum Format {
     /// CSV with a header. Text that a spreadsheet could evaluate gets a leading apostrophe.
     Csv,
@@ -47,7 +45,6 @@ pub enum Format {
     /// One JSON object a line, with all text unchanged.
     Jsonl,
     /// As [`Format::Csv`], and item ids get an apostrophe too.
-    #[doc(hidden)]
     #[value(skip)]
     CsvWithEscapedIds,
 }

@@ -14,7 +14,6 @@ mod audit;
 #[cfg(test)]
 mod audit_tests;
 mod books;
-mod compat;
 mod create;
 mod cut;
 mod export;
@@ -26,18 +25,10 @@ mod restore;
 mod transfer;
 
 pub use archive::{Archive, Section};
-pub use audit::{Audit, Mismatch, MismatchKind};
+pub use audit::{Audit, Mismatch};
 pub use books::Books;
-#[allow(clippy::disallowed_types)]
-pub use compat::{LedgerSchema, backup, backup_to_stream, restore, snapshot};
+pub use create::{backup, backup_to_stream, snapshot, snapshot_with_ledger};
 pub use export::{Format, Table, export};
 pub use rebuild::Rebuilt;
-pub use restore::check_target;
+pub use restore::{check_target, restore};
 pub use transfer::Progress;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::create::{backup, backup_to_stream, snapshot, snapshot_with_ledger};
-    pub use crate::restore::restore;
-}

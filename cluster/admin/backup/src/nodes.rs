@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use agora_admin::internal::{Survey, reported_members};
+use agora_admin::{Survey, reported_members};
 use agora_net::{Dialer, HostPort};
-use agora_process::internal::{ClusterConfig, Endpoint};
-use agora_process::{DATABASE_NODES_MAX, Role};
 use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
+use agora_runtime::{ClusterConfig, DATABASE_NODES_MAX, Endpoint, Role};
 use anyhow::{Context, anyhow, bail};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout, timeout_at};
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Once one node has answered, the others get this long, plus the time that it took. A frozen one is left out.
@@ -57,10 +56,7 @@ impl Node {
 }
 
 pub(crate) fn failed(node: &str, status: &Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow!("{node}: its version has no backup service"),
-        _ => anyhow!("{node}: {}", status.message()),
-    }
+    anyhow!("{node}: {}", status.message())
 }
 
 /// The responsive nodes of one database.

@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::Database;
-use agora_db_client::internal::Ledger;
+use agora_db_client::{Database, Ledger};
 use agora_group::catch_history_failure;
-use agora_ledger::call::{self, IMPORTED_MAX};
+use agora_ledger::requests::{self, IMPORTED_MAX};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command};
 use agora_proto::v1::customer::{Purchase, PurchaseState, RefundStep};
@@ -19,7 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How many purchases fall into each case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rebuilt {
     /// The ledger lacked the charge.
     pub added: u64,
@@ -36,17 +34,9 @@ pub struct Rebuilt {
 impl Books {
     /// Adds the charge of each paid purchase to the running ledger, voids that of each aborted one, and then adds the
     /// refunds. Blocks.
-    /// The charge of the purchase `witness` goes last, for callers that take it as proof of a complete ledger.
-    ///
     /// # Errors
     /// The ledger is unavailable, or the temporary files are unreadable. What was done stays.
-    #[doc(hidden)]
-    pub fn rebuild(
-        &self,
-        ledger: &Database<Ledger>,
-        witness: Option<&str>,
-        runtime: &Handle,
-    ) -> anyhow::Result<Rebuilt> {
+    pub fn rebuild(&self, ledger: &Database<Ledger>, runtime: &Handle) -> anyhow::Result<Rebuilt> {
         let execute = |command: Command| match runtime
             .block_on(ledger.execute(&command, Instant::now() + TIMEOUT))?
             .body
@@ -60,14 +50,14 @@ impl Books {
             let is_aborted =
                 |id: &String| self.purchases.get(id).is_some_and(|it| it.state() == PurchaseState::Aborted);
             for id in self.charges.scan().map(|(id, _)| id).filter(is_aborted) {
-                execute(call::void(id))?;
+                execute(requests::void(id))?;
                 rebuilt.voided += 1;
             }
-            let mut charges = self.paid(witness).peekable();
+            let mut charges = self.paid().peekable();
             while charges.peek().is_some() {
                 let batch: Vec<Charge> = charges.by_ref().take(IMPORTED_MAX).collect();
                 let count = batch.len() as u64;
-                let Some(Body::Imported(imported)) = execute(call::import(batch))? else {
+                let Some(Body::Imported(imported)) = execute(requests::import(batch))? else {
                     bail!("an unexpected response from the ledger");
                 };
                 let (added, conflicting) = (u64::from(imported.added), u64::from(imported.conflicting));
@@ -79,7 +69,7 @@ impl Books {
             let returned = self.refunds.scan().filter(|(_, it)| it.pending() != RefundStep::Return);
             for (id, refund) in returned.filter(|(id, _)| self.repayments.get(id).is_none()) {
                 let (transaction_id, cents) = refund_terms(&id, &refund);
-                match execute(call::import_refund(transaction_id, id, cents))? {
+                match execute(requests::import_refund(transaction_id, id, cents))? {
                     Some(Body::Refunded(true)) => rebuilt.refunds += 1,
                     _ => rebuilt.conflicting += 1,
                 }
@@ -88,11 +78,9 @@ impl Books {
         })?
     }
 
-    /// The charges of the paid purchases, with the witness's last.
-    pub(crate) fn paid(&self, witness: Option<&str>) -> impl Iterator<Item = Charge> {
-        let last = witness.map(str::to_owned).and_then(|id| self.purchases.get(&id).map(|it| (id, it)));
-        let others = self.purchases.scan().filter(move |(id, _)| Some(id.as_str()) != witness);
-        others.chain(last).filter_map(|(id, purchase)| self.charge_of(id, purchase))
+    /// The charges of the paid purchases.
+    fn paid(&self) -> impl Iterator<Item = Charge> {
+        self.purchases.scan().filter_map(|(id, purchase)| self.charge_of(id, purchase))
     }
 
     /// A purchase is paid for good once its reservation is committed.
@@ -106,6 +94,7 @@ impl Books {
             }
             PurchaseState::Aborted | PurchaseState::Unspecified => return None,
         };
-        Some(call::charge(id, cents, authorization_id)).filter(|charge| !charge.authorization_id.is_empty())
+        Some(requests::charge(id, cents, authorization_id))
+            .filter(|charge| !charge.authorization_id.is_empty())
     }
 }

@@ -5,11 +5,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use agora_admin::internal::write_file;
-use agora_db_node::internal::NewShop;
+use agora_admin::write_file;
+use agora_db_node::NewShop;
 use agora_ledger::snapshot::postings;
-use agora_process::RESTORE_STAGING;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, RESTORE_STAGING};
 use anyhow::{Context, ensure};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Seek};
 use std::time::{Duration, Instant};
 
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use anyhow::Context;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;

@@ -14,7 +14,7 @@ use x509_cert::{Certificate, TbsCertificate};
 const PEM_MEBIBYTES: u64 = 1;
 
 pub(super) fn read_pem(path: &Path) -> std::io::Result<String> {
-    agora_process::read_text_file(path, PEM_MEBIBYTES)
+    agora_runtime::read_text_file(path, PEM_MEBIBYTES)
 }
 
 /// The first certificate in a PEM file, if it can be read.

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use agora_net::{CertRole, Credentials, HostPort, PemFiles, Validity};
-use agora_process::internal::ClusterConfig;
-use agora_process::{ClusterFileError, Tls};
+use agora_runtime::{ClusterConfig, ClusterFileError, Tls};
 use anyhow::{Context, ensure};
 
 pub use authority::{Authority, CA_DAYS};

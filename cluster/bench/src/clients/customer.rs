@@ -2,17 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use agora_db_client::internal::Customer;
-use agora_db_client::{CallError, Database, Schema};
-use agora_process::internal::ClusterConfig;
+use agora_db_client::{CallError, Customer, Database, Schema};
 use agora_proto::common::{Idempotency, ItemId, Role};
+use agora_proto::key_hash;
 use agora_proto::v1::customer::command::Body;
 use agora_proto::v1::customer::{
     AddToCart, Command, CreateAccount, GetCart, OpenSession, Query, RemoveFromCart, Response, TouchSession,
     query, response,
 };
-use agora_proto::{key_hash, message};
-use agora_workload::internal::unique_name;
+use agora_runtime::ClusterConfig;
+use agora_workload::unique_name;
 use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -84,7 +83,7 @@ impl CustomerClient {
     async fn execute(&self, body: Body) -> Result<Response, CallError> {
         let key = Uuid::new_v4();
         let idempotency = Idempotency::new("load", key.as_bytes(), &[key.as_bytes()]);
-        let command = message!(Command { idempotency: Some(idempotency), body: Some(body) });
+        let command = Command { idempotency: Some(idempotency), body: Some(body), ..Default::default() };
         execute(&self.database, &command, self.keys).await
     }
 }

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use agora_db_client::{CallError, Database, Options, Schema};
-use agora_process::internal::ClusterConfig;
 use agora_proto::common::Refusal;
-use agora_workload::internal::connect_with;
+use agora_runtime::ClusterConfig;
+use agora_workload::connect_with;
 use anyhow::Result;
 
 use super::workload::{Keys, Workload};

@@ -8,7 +8,7 @@ pub mod rest;
 mod search_reply;
 mod workload;
 
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use anyhow::{Context, Result};
 
 use crate::runner::driver::Client;

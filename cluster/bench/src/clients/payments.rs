@@ -2,9 +2,8 @@
 
 use agora_admin::Access;
 use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentError, PaymentTimeouts};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
 use agora_proto::Cents;
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::Result;
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -22,7 +21,7 @@ pub fn prepare(config: &ClusterConfig, clients: usize) -> Result<Vec<Box<dyn Cli
     let payer = |_| {
         let [name, number, expiry, security_code] =
             ["Ada", "4111111111111111", "12/2099", "737"].map(Into::into);
-        let client = PaymentClient::for_config(config, PaymentTimeouts::default(), &dialer)?;
+        let client = PaymentClient::for_cluster(config, PaymentTimeouts::default(), &dialer)?;
         Ok(Box::new(Payer { client, card: Card { name, number, expiry, security_code } }) as Box<dyn Client>)
     };
     (0..clients).map(payer).collect()

@@ -1,15 +1,13 @@
 //! A client of the product database: it lists items, changes prices, reads and searches.
 
-use agora_db_client::internal::Product;
-use agora_db_client::{CallError, Database, Schema};
-use agora_process::internal::ClusterConfig;
+use agora_db_client::{CallError, Database, Product, Schema};
 use agora_proto::common::{Idempotency, ItemId};
-use agora_proto::message;
 use agora_proto::v1::product::response::Body;
 use agora_proto::v1::product::{
     ChangePrice, Command, Condition, GetItems, Query, RegisterItem, Response, command, query,
 };
-use agora_workload::internal::unique_name;
+use agora_runtime::ClusterConfig;
+use agora_workload::unique_name;
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 
@@ -128,7 +126,7 @@ async fn execute(
     // A UUID would cost a system call.
     let key: [u8; 16] = rand::random();
     let idempotency = Some(Idempotency::new("load", &key, &[&key]));
-    let command = message!(Command { idempotency, body: Some(body) });
+    let command = Command { idempotency, body: Some(body) };
     super::database::execute(database, &command, keys).await
 }
 

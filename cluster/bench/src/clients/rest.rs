@@ -4,11 +4,10 @@ use agora_clients::model::{Condition, NewAccount, NewItem, Page, Search};
 use agora_clients::{
     BuyerClient, Cents, Client as Api, ClientOptions, Error, ItemId, Role, SellerClient, Start,
 };
-use agora_process::Tls;
-use agora_process::internal::{ClusterConfig, Endpoint};
 use agora_proto::limits::UNITS_MAX;
-use agora_workload::internal::{sign_up, stock};
+use agora_runtime::{ClusterConfig, Endpoint, Tls};
 use agora_workload::shoppers::card;
+use agora_workload::{sign_up, stock};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use rand::random_range;

@@ -9,7 +9,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agora_workload::internal::Table;
+use agora_workload::Table;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde::Serialize;
@@ -59,7 +59,7 @@ impl CompareArgs {
 const REPORT_MEBIBYTES: u64 = 16;
 
 fn read(path: &Path) -> Result<Figures> {
-    let text = agora_process::read_text_file(path, REPORT_MEBIBYTES)
+    let text = agora_runtime::read_text_file(path, REPORT_MEBIBYTES)
         .with_context(|| format!("can't read {}", path.display()))?;
     serde_json::from_str(&text).and_then(Figures::read).with_context(|| {
         format!("{} is not JSON output of `agora bench scenarios` or `agora bench load`", path.display())

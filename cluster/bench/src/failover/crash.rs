@@ -10,8 +10,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_launcher::Cluster;
-use agora_launcher::internal::StartOptions;
+use agora_launcher::{Cluster, StartOptions};
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use serde::Serialize;

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_launcher::Cluster;
-use agora_process::internal::ClusterConfig;
-use agora_workload::internal::{Canary, Table, connect};
+use agora_runtime::ClusterConfig;
 use agora_workload::network::{Gray, Network};
+use agora_workload::{Canary, Table, connect};
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 use clap::builder::{PossibleValuesParser, TypedValueParser};

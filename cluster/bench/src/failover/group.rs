@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::ProcessStatus;
-use agora_admin::{Alias, Checksums};
+use agora_admin::{Alias, Checksums, ProcessStatus};
 use agora_launcher::Cluster;
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::{ClusterConfig, Role};
 use agora_workload::gaps::Gaps;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -56,7 +54,7 @@ impl Group {
             Group::Customer => Alias::CustomerSequencer,
             Group::Product => Alias::ProductLeader,
             Group::Financial => {
-                let status = cluster.probe(Checksums::Skip).await;
+                let status = cluster.status(Checksums::Skip).await;
                 return Ok(status
                     .acting_leader_of(Role::Financial)
                     .context("the ledger has no leader")?
@@ -68,9 +66,9 @@ impl Group {
     }
 
     /// Waits until all nodes are ready, and have the victim in their roster or agree on the leader.
-    pub async fn wait_for_rejoin(self, cluster: &Cluster, victim: &str) {
+    pub(crate) async fn wait_for_rejoin(self, cluster: &Cluster, victim: &str) {
         loop {
-            let status = cluster.probe(Checksums::Skip).await;
+            let status = cluster.status(Checksums::Skip).await;
             let leader = status.acting_leader_of(self.role()).map(|leader| &leader.name);
             let agrees = |node: &ProcessStatus| match self {
                 Group::Customer => node.roster.iter().flatten().any(|member| member == victim),
@@ -110,7 +108,7 @@ impl Writers {
     }
 
     /// Waits until every client has had an ack, and returns the first of each.
-    pub async fn first_acks(&self) -> Vec<Instant> {
+    pub(crate) async fn first_acks(&self) -> Vec<Instant> {
         loop {
             if let Some(firsts) = self.acks.lock().iter().map(|acks| acks.first().copied()).collect() {
                 return firsts;
@@ -119,7 +117,7 @@ impl Writers {
         }
     }
 
-    pub fn has_ack_since(&self, moment: Instant) -> bool {
+    pub(crate) fn has_ack_since(&self, moment: Instant) -> bool {
         self.acks.lock().iter().any(|acks| acks.last() >= Some(&moment))
     }
 

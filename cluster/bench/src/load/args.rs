@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_process::LogStore;
-use agora_process::internal::ClusterConfig;
-use agora_proto::internal::TimeUnit::Seconds;
+use agora_proto::TimeUnit::Seconds;
+use agora_runtime::{ClusterConfig, LogStore};
 use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args};
 
@@ -129,7 +128,7 @@ impl LoadArgs {
         Ok(())
     }
 
-    pub fn is_for_each_node(&self) -> bool {
+    pub(crate) fn is_for_each_node(&self) -> bool {
         self.node.as_deref() == Some("each")
     }
 

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use agora_admin::Alias;
-use agora_proto::internal::parse_time;
+use agora_proto::parse_time;
 use anyhow::Result;
 use serde::Serialize;
 use tokio::time::sleep_until;
@@ -51,7 +51,7 @@ pub struct Killed {
 }
 
 impl Kill {
-    pub fn is_within(&self, measured: Duration) -> bool {
+    pub(crate) fn is_within(&self, measured: Duration) -> bool {
         self.at < measured
     }
 

@@ -10,10 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agora_launcher::RunningCluster;
-use agora_launcher::internal::StartOptions;
-use agora_process::LogStore;
-use agora_process::internal::ClusterConfig;
+use agora_launcher::{RunningCluster, StartOptions};
+use agora_runtime::{ClusterConfig, LogStore};
 use anyhow::{Result, ensure};
 use futures::future::{OptionFuture, try_join_all};
 use tokio::time::{sleep, sleep_until};

@@ -1,8 +1,8 @@
 //! The result of one run of `bench load`.
 
 use agora_admin::out;
-use agora_process::LogStore;
-use agora_workload::internal::Table;
+use agora_runtime::LogStore;
+use agora_workload::Table;
 use serde::Serialize;
 
 use super::kill::Killed;
@@ -176,7 +176,7 @@ impl Report {
     }
 
     /// The medians of several runs, and the costs of the run with the median throughput.
-    pub fn medians(runs: &[Report]) -> String {
+    pub(crate) fn medians(runs: &[Report]) -> String {
         let median = |of: fn(&Report) -> f64| median(runs.iter().map(of).collect());
         let ms = |of| format!("{:.2} ms", median(of) / 1000.0);
         let mut by_rate: Vec<&Report> = runs.iter().collect();

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::ProcessStatus;
-use agora_admin::{Prober, out};
-use agora_process::Role;
-use agora_process::internal::ClusterConfig;
+use agora_admin::{Prober, ProcessStatus, out};
+use agora_runtime::{ClusterConfig, Role};
 use anyhow::Result;
 use futures::future::join_all;
 use serde::Serialize;
@@ -106,7 +104,7 @@ impl Snapshot {
     }
 
     /// Adds the last counters of processes that have exited since `earlier`.
-    pub fn add_exited(&mut self, earlier: Snapshot) {
+    pub(crate) fn add_exited(&mut self, earlier: Snapshot) {
         for (process, counters) in earlier.processes {
             self.processes.entry(process).or_insert(Counters { memory_bytes: 0, ..counters });
         }

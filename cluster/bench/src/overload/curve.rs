@@ -3,8 +3,8 @@
 use std::fmt;
 
 use agora_launcher::Cores;
-use agora_workload::internal::{Axis, Block, Mark, Panel, RGBColor, Table, draw, to_markdown};
 use agora_workload::report::{ALARM, COLOURS, Chart, FAINT};
+use agora_workload::{Axis, Block, Mark, Panel, RGBColor, Table, draw, to_markdown};
 use serde::Serialize;
 
 use super::step::Step;
@@ -97,7 +97,7 @@ impl Curve {
         Curve { about, op: name(op), seconds, cores, capacity_per_s: capacity, steps, goodput, refusals }
     }
 
-    pub fn exit_status(&self) -> u8 {
+    pub(crate) fn exit_status(&self) -> u8 {
         match (self.goodput, self.refusals) {
             (Verdict::Kept(_), Verdict::Kept(_)) => 0,
             (Verdict::NotKept(_), _) | (_, Verdict::NotKept(_)) => 1,

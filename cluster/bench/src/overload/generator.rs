@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use agora_clients::ItemId;
 use agora_launcher::Cores;
-use agora_process::internal::ClusterConfig;
+use agora_runtime::ClusterConfig;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::future::try_join_all;

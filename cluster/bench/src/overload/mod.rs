@@ -15,10 +15,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use agora_admin::out;
-use agora_launcher::internal::StartOptions;
-use agora_launcher::{Cores, RunningCluster};
-use agora_process::internal::ClusterConfig;
-use agora_proto::internal::TimeUnit::Seconds;
+use agora_launcher::{Cores, RunningCluster, StartOptions};
+use agora_proto::TimeUnit::Seconds;
+use agora_runtime::ClusterConfig;
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use agora_admin::out;
-use agora_workload::internal::Block;
+use agora_workload::Block;
 use agora_workload::report::Chart;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -114,7 +114,7 @@ pub struct About {
 impl About {
     pub fn here(commit: Option<&str>) -> Self {
         let commit = commit.map(|commit| format!(", commit {commit}")).unwrap_or_default();
-        let profile = if agora_workload::internal::IS_OPTIMIZED { "" } else { ", a development build" };
+        let profile = if agora_workload::IS_OPTIMIZED { "" } else { ", a development build" };
         About {
             date: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
             machine: host::description(),

@@ -79,13 +79,13 @@ pub struct Window {
 }
 
 impl Window {
-    pub fn from_now(warmup: Duration, length: Duration) -> Self {
+    pub(crate) fn from_now(warmup: Duration, length: Duration) -> Self {
         let begin = Instant::now();
         Window { begin, start: begin + warmup, end: begin + warmup + length }
     }
 
     /// For clients that run until their driver is dropped.
-    pub fn open_ended() -> Self {
+    pub(crate) fn open_ended() -> Self {
         Window::from_now(Duration::ZERO, Duration::from_secs(365 * 86_400))
     }
 

@@ -10,12 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agora_admin::{INTERRUPTED, Ports, interrupted, listen, out};
-use agora_launcher::Cluster;
-use agora_launcher::internal::StartOptions;
-use agora_process::internal::ClusterConfig;
-use agora_process::{Role, Shutdown};
-use agora_workload::internal::{Callers, IS_OPTIMIZED, Proxies};
+use agora_launcher::{Cluster, StartOptions};
+use agora_runtime::{ClusterConfig, Role, Shutdown};
 use agora_workload::network::Network;
+use agora_workload::{Callers, IS_OPTIMIZED, Proxies};
 use anyhow::{Context, Result};
 use futures::future::{LocalBoxFuture, join_all};
 use tempfile::TempDir;
@@ -54,12 +52,12 @@ impl Runner {
         })
     }
 
-    pub fn is_interrupted(&self) -> bool {
+    pub(crate) fn is_interrupted(&self) -> bool {
         self.shutdown.stop.is_cancelled()
     }
 
     /// Abandons `work` at the first signal.
-    pub async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let result = self.shutdown.stop.run_until_cancelled(work).await;
         result.filter(|_| !self.is_interrupted()).ok_or(Interrupted)?
     }
@@ -73,7 +71,7 @@ impl Runner {
     }
 
     /// Starts one full group with a proxy on every link. Clients of the returned configuration go through proxies too.
-    pub async fn start_proxied(&self, group: Role) -> Result<(Cluster, Network, ClusterConfig)> {
+    pub(crate) async fn start_proxied(&self, group: Role) -> Result<(Cluster, Network, ClusterConfig)> {
         let (directory, mut options) = self.options()?;
         options.config.keep_only(group);
         let proxies = Proxies::start(&options.config, Callers::All).await;
@@ -83,7 +81,7 @@ impl Runner {
     }
 
     /// Stops the clusters started so far and deletes their data.
-    pub async fn stop_clusters(&self) {
+    pub(crate) async fn stop_clusters(&self) {
         let clusters = self.clusters.take();
         join_all(clusters.iter().map(|(cluster, ..)| cluster.stop())).await;
     }

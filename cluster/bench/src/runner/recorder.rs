@@ -100,12 +100,12 @@ impl Recorder {
         self.successes.load(Relaxed)
     }
 
-    pub fn mark_kill(&self, at: Instant) {
+    pub(crate) fn mark_kill(&self, at: Instant) {
         self.killed_us.store(self.offset_us(at), Relaxed);
     }
 
     /// From the kill to the first success of a call that began after it.
-    pub fn recovery_us(&self) -> Option<u64> {
+    pub(crate) fn recovery_us(&self) -> Option<u64> {
         Some(self.recovery_us.load(Relaxed)).filter(|us| *us != NEVER)
     }
 

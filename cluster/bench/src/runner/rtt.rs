@@ -4,11 +4,11 @@ use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, io};
 
-use agora_launcher::internal::StartOptions;
-use agora_process::Role;
-use agora_proto::internal::{TimeError, TimeUnit};
-use agora_workload::internal::{Callers, Proxies};
+use agora_launcher::StartOptions;
+use agora_proto::{TimeError, TimeUnit};
+use agora_runtime::Role;
 use agora_workload::network::{Cut, Direction, Flow, Network};
+use agora_workload::{Callers, Proxies};
 use serde::{Deserialize, Serialize};
 
 const MAX_MS: f64 = 1000.0;
@@ -33,7 +33,7 @@ impl Rtt {
 
     /// Routes the links within each group through delaying proxies. Only addresses change, so this works
     /// with any build.
-    pub async fn emulate(self, options: &mut StartOptions) -> io::Result<Option<Network>> {
+    pub(crate) async fn emulate(self, options: &mut StartOptions) -> io::Result<Option<Network>> {
         if self.is_zero() {
             return Ok(None);
         }
@@ -92,8 +92,7 @@ mod tests {
         let slow = &options.views["customer-1"];
         assert_eq!((options.views.len(), slow.links.delay_ms_max), (13, 25));
         assert_ne!(slow.customer[1], options.config.customer[1]);
-        let second =
-            |config: &agora_process::internal::ClusterConfig| config.endpoints(Role::Financial)[1].clone();
+        let second = |config: &agora_runtime::ClusterConfig| config.endpoints(Role::Financial)[1].clone();
         assert_ne!(second(&options.views["financial"]), second(&options.config));
     }
 }

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use agora_admin::Checksums;
-use agora_admin::internal::ProcessStatus;
-use agora_launcher::internal::{Response, call};
-use agora_launcher::{Cluster, Request, RunningCluster};
-use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_admin::{Checksums, ProcessStatus};
+use agora_launcher::{Cluster, Request, Response, RunningCluster, call};
+use agora_runtime::{ClusterConfig, Endpoint};
 use anyhow::{Context, Result, bail};
 
 pub enum Site {
@@ -29,8 +27,8 @@ impl Site {
 
     pub async fn processes(&self) -> Result<Vec<ProcessStatus>> {
         Ok(match self {
-            Site::Temporary(cluster) => cluster.probe(Checksums::Skip).await.processes,
-            Site::Launched(cluster) => cluster.probe(Checksums::Skip).await?.processes,
+            Site::Temporary(cluster) => cluster.status(Checksums::Skip).await.processes,
+            Site::Launched(cluster) => cluster.status(Checksums::Skip).await?.processes,
             Site::Remote(_) => Vec::new(),
         })
     }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agora_workload::internal::{Axis, Color, Mark, Panel, RGBColor, draw};
 use agora_workload::latency::Latencies;
 use agora_workload::report::{ACCENT, ALARM, COLOURS, Chart, FAINT, INK};
+use agora_workload::{Axis, Color, Mark, Panel, RGBColor, draw};
 use anyhow::Result;
 
 use super::report::Report;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use agora_workload::internal::{Block, Table, to_html, to_markdown, to_text};
 use agora_workload::latency::Latencies;
 use agora_workload::report::{Chart, Tone, Verdict};
+use agora_workload::{Block, Table, to_html, to_markdown, to_text};
 
 use super::report::{Report, RunReport};
 use super::scenario::Scenario;

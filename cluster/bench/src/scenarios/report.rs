@@ -166,7 +166,7 @@ impl RunReport {
         self.errors == 0 && self.steal_percent.is_some_and(|steal| steal > steal_percent_max)
     }
 
-    pub fn throughput_without_hashing(&self) -> f64 {
+    pub(crate) fn throughput_without_hashing(&self) -> f64 {
         let others = Function::ALL.into_iter().filter(|function| !function.may_hash_password());
         let reports = others.filter_map(|function| self.functions.get(function.name()));
         let successes: u64 = reports.map(|report| report.count.saturating_sub(report.errors)).sum();

@@ -31,7 +31,7 @@ impl Scenario {
     ];
 
     /// Both rates of message loss have the number 7.
-    pub fn by_number(number: u8) -> impl Iterator<Item = Self> {
+    pub(crate) fn by_number(number: u8) -> impl Iterator<Item = Self> {
         Scenario::ALL.into_iter().filter(move |scenario| u8::from(*scenario) == number)
     }
 

@@ -109,7 +109,7 @@ impl Series {
     }
 
     /// Without any run, removes the file instead.
-    pub fn write_report(&self) -> anyhow::Result<()> {
+    pub(crate) fn write_report(&self) -> anyhow::Result<()> {
         if self.report.runs.is_empty() {
             let path = self.folder.join(RUNS);
             return std::fs::remove_file(&path).with_context(|| format!("can't remove {}", path.display()));
@@ -128,7 +128,7 @@ const SERIES_MEBIBYTES: u64 = 64;
 
 /// Loads the file and truncates a torn last line. `None` if the header is torn.
 fn read(mut file: File) -> anyhow::Result<Option<(Header, File, Report)>> {
-    let mut text = agora_process::read_text(&mut file, SERIES_MEBIBYTES)?;
+    let mut text = agora_runtime::read_text(&mut file, SERIES_MEBIBYTES)?;
     text.truncate(text.rfind('\n').map_or(0, |end| end + 1));
     let invalid = |number, what| format!("line {number} is not a valid {what} for this version");
     let Some((header, runs)) = text.split_once('\n') else { return Ok(None) };

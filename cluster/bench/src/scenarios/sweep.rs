@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_admin::out;
-use agora_launcher::internal::StartOptions;
+use agora_launcher::StartOptions;
 use anyhow::{Result, ensure};
 use indicatif::{HumanDuration, ProgressBar};
 

@@ -61,7 +61,7 @@ impl<'a> View<'a> {
     }
 
     /// Mean latency relative to the no-failure scenario, if both were measured.
-    pub fn slowdown(self, scenario: Scenario, function: Function) -> Option<f64> {
+    pub(crate) fn slowdown(self, scenario: Scenario, function: Function) -> Option<f64> {
         let mean = |scenario| self.latencies(scenario, function).map(Latencies::mean_us);
         let (baseline, mean) = (mean(Scenario::NoFailure)?, mean(scenario)?);
         (scenario != Scenario::NoFailure && baseline > 0.0 && mean > 0.0).then(|| mean / baseline)

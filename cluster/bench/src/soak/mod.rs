@@ -9,11 +9,9 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use agora_admin::internal::{ProcessStatus, compare};
-use agora_admin::{Checksums, Verdict};
-use agora_launcher::Cluster;
-use agora_launcher::internal::StartOptions;
-use agora_process::Role;
+use agora_admin::{Checksums, ProcessStatus, Verdict, compare};
+use agora_launcher::{Cluster, StartOptions};
+use agora_runtime::Role;
 use anyhow::Result;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -61,7 +59,7 @@ async fn measure(args: &SoakArgs, cluster: &Cluster) -> Result<Report> {
         took_state: cluster.log_of(&args.down)?.contains("installed a snapshot"),
         nodes: config.customer.len(),
         replicas: count_equal_replicas(cluster).await,
-        died: cluster.probe(Checksums::Skip).await.processes.into_iter().filter_map(exit).collect(),
+        died: cluster.status(Checksums::Skip).await.processes.into_iter().filter_map(exit).collect(),
     };
     Ok(Report::new(args, observed, &outcome))
 }
@@ -77,7 +75,7 @@ async fn watch(
     let mut samples = Vec::new();
     let mut sample = async |phase| {
         let (at_s, writes) = (began.elapsed().as_secs_f64(), recorder.successes());
-        let nodes = cluster.probe(Checksums::Skip).await.of_role(Role::Customer).map(Usage::of).collect();
+        let nodes = cluster.status(Checksums::Skip).await.of_role(Role::Customer).map(Usage::of).collect();
         let sample = Sample { phase, at_s, writes, nodes };
         args.output.print(&sample);
         samples.push(sample);
@@ -108,7 +106,7 @@ async fn wait_until_serving(cluster: &Cluster, name: &str, index: usize) {
         let is_in_roster = node.roster.iter().flatten().any(|member| member == name);
         node.name == name && node.ready && node.outside_because.is_none() && is_in_roster
     };
-    while !cluster.probe(Checksums::Skip).await.processes.iter().any(has_rejoined) {
+    while !cluster.status(Checksums::Skip).await.processes.iter().any(has_rejoined) {
         sleep(POLL_INTERVAL).await;
     }
     let probe = Workload { op: Op::Read, only_node: Some(index), ..Workload::writes(Target::Customer, 1, 1) };
@@ -125,7 +123,7 @@ async fn wait_until_serving(cluster: &Cluster, name: &str, index: usize) {
 async fn count_equal_replicas(cluster: &Cluster) -> Result<usize, String> {
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     loop {
-        let problem = match compare(&cluster.probe(Checksums::Compute).await, Role::Customer) {
+        let problem = match compare(&cluster.status(Checksums::Compute).await, Role::Customer) {
             Verdict::Agree { nodes, silent, .. } if silent.is_empty() => return Ok(nodes),
             Verdict::Differ { detail } => return Err(format!("replicas differ: {detail}")),
             Verdict::Agree { nodes, silent, .. } => {

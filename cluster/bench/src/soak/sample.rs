@@ -3,10 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use agora_admin::internal::ProcessStatus;
-use agora_admin::out;
-use agora_process::Log;
-use agora_proto::internal::parse_time;
+use agora_admin::{ProcessStatus, out};
+use agora_proto::parse_time;
+use agora_runtime::Log;
 use clap::Args;
 use serde::Serialize;
 

@@ -4,8 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use agora_admin::Checksums;
-use agora_admin::internal::ClusterStatus;
+use agora_admin::{Checksums, ClusterStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 

@@ -7,15 +7,13 @@ pub(crate) mod client;
 pub(crate) mod running;
 pub(crate) mod server;
 
-use agora_admin::Checksums;
-use agora_admin::internal::ClusterStatus;
-use agora_process::Role;
+use agora_admin::{Checksums, ClusterStatus};
+use agora_runtime::Role;
 use serde::{Deserialize, Serialize};
 
 /// A request to the launcher, as one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Request {
     /// Report the status of each process.
     Status {

@@ -4,9 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::internal::{ClusterStatus, ProcessStatus};
-use agora_admin::{Checksums, Condition};
-use agora_process::internal::ClusterConfig;
+use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
+use agora_runtime::ClusterConfig;
 use tokio::time::{Instant, sleep};
 
 use crate::control::Request;
@@ -36,7 +35,6 @@ impl RunningCluster {
     }
 
     /// The configuration, as its processes read it.
-    #[doc(hidden)]
     pub fn config(&self) -> Arc<ClusterConfig> {
         Arc::clone(&self.config)
     }
@@ -45,8 +43,7 @@ impl RunningCluster {
     ///
     /// # Errors
     /// The launcher does not answer.
-    #[doc(hidden)]
-    pub async fn probe(&self, checksums: Checksums) -> Result<ClusterStatus, ControlError> {
+    pub async fn status(&self, checksums: Checksums) -> Result<ClusterStatus, ControlError> {
         fetch_status(&self.config.data, checksums).await
     }
 
@@ -97,7 +94,7 @@ impl RunningCluster {
     pub async fn wait_ready_of(&self, names: &[&str], within: Duration) -> Result<(), ControlError> {
         let deadline = Instant::now() + within;
         loop {
-            let status = self.probe(Checksums::Skip).await?;
+            let status = self.status(Checksums::Skip).await?;
             let named = status.processes.iter().filter(|process| names.contains(&process.name.as_str()));
             let late: Vec<&ProcessStatus> = named.filter(|process| !process.ready).collect();
             if late.is_empty() {

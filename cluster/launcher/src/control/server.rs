@@ -6,8 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_admin::internal::{ClusterStatus, ProcessStatus};
-use agora_admin::{Checksums, ClusterError, Condition};
+use agora_admin::{Checksums, ClusterError, ClusterStatus, Condition, ProcessStatus};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
@@ -114,7 +113,7 @@ async fn execute(cluster: &Cluster, request: Request) -> Result<Response, Cluste
                 (true, None) => Checksums::Compute,
                 (true, Some((customer, product))) => Checksums::At { customer, product },
             };
-            return Ok(Response::Status(cluster.probe(checksums).await));
+            return Ok(Response::Status(cluster.status(checksums).await));
         }
         Request::Kill { name } => cluster.kill(&name).await,
         Request::Terminate { name } => cluster.terminate(&name).await,
@@ -140,7 +139,7 @@ async fn execute(cluster: &Cluster, request: Request) -> Result<Response, Cluste
 
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {
     let name = cluster.restart(name).await?;
-    let Some(why) = why_never_ready(&name, &cluster.probe(Checksums::Skip).await) else {
+    let Some(why) = why_never_ready(&name, &cluster.status(Checksums::Skip).await) else {
         let names = [name.as_str()];
         return tokio::select! {
             ready = cluster.wait_ready_of(&names, RESTART_TIMEOUT) => ready.map(|()| Response::Done(name.clone())),
@@ -169,7 +168,7 @@ fn why_never_ready(name: &str, status: &ClusterStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use agora_process::Role;
+    use agora_runtime::Role;
 
     use super::*;
 

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use agora_admin::internal::{ClusterStatus, lost_quorum, too_few_answer};
-use agora_admin::{Checkup, group_remarks, out, tier_name};
+use agora_admin::{Checkup, ClusterStatus, group_remarks, lost_quorum, out, tier_name, too_few_answer};
 use agora_launcher::Cluster;
-use agora_process::Role;
+use agora_runtime::Role;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,7 +42,7 @@ pub async fn print_events(cluster: &Cluster, mut status: ClusterStatus) {
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        status = cluster.probe_groups().await;
+        status = cluster.status_of_groups().await;
     }
 }
 

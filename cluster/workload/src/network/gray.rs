@@ -13,7 +13,6 @@ pub(crate) const MTU_BYTES: usize = 1400;
 /// A gray fault of one process. Unless it names clients, it hits the links to the servers that the victim
 /// calls: a node's peers, or a frontend's databases and financial service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Gray {
     /// Every connection, old or new, stalls for good at its first send over 1,400 bytes.
     BlackHole,

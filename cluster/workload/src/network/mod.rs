@@ -75,11 +75,12 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
     use std::time::Duration;
 
-    use agora_process::standard_cluster;
+    use agora_runtime::ClusterConfig;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::time::timeout;
 
+    use super::start::{Callers, Proxies};
     use super::*;
 
     const SOON: Duration = Duration::from_millis(100);
@@ -90,11 +91,11 @@ mod tests {
     async fn network() -> (Network, SocketAddr) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let mut port = 1;
-        let mut file = standard_cluster("data".into(), || {
+        let mut file = ClusterConfig::standard("data".into(), || {
             port += 1;
-            SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+            (Ipv4Addr::LOCALHOST, port).into()
         });
-        file.customer[1].address = listener.local_addr().unwrap();
+        file.customer[1].address = listener.local_addr().unwrap().into();
         tokio::spawn(async move {
             while let Ok((mut caller, _)) = listener.accept().await {
                 tokio::spawn(async move {
@@ -104,20 +105,20 @@ mod tests {
                 });
             }
         });
-        let (network, views) = Network::start(&file).await.unwrap();
+        let Proxies { network, views, .. } = Proxies::start(&file, Callers::Processes).await.unwrap();
         assert_eq!(views["customer-1"].customer[0], file.customer[0], "one's own address stays as it is");
         assert_eq!(views["customer-1"].product, file.product, "customer nodes do not call product nodes");
-        assert_ne!(views["buyer-1"].financial.address, file.financial.address);
+        assert_ne!(views["buyer-1"].financial.members[0].address, file.financial.members[0].address);
         views["customer-1"].validate().unwrap();
-        (network, views["customer-1"].customer[1].address)
+        (network, views["customer-1"].customer[1].address.to_string().parse().unwrap())
     }
 
     #[tokio::test]
     async fn each_choice_of_callers_gets_its_views() {
-        let file = standard_cluster("data".into(), || (Ipv4Addr::LOCALHOST, 1).into());
-        assert_eq!(Network::within_groups(&file).await.unwrap().1.len(), 11);
-        assert_eq!(Network::start(&file).await.unwrap().1.len(), 19);
-        let (_network, views, outside) = Network::with_clients(&file).await.unwrap();
+        let file = ClusterConfig::standard("data".into(), || (Ipv4Addr::LOCALHOST, 1).into());
+        assert_eq!(Proxies::start(&file, Callers::Groups).await.unwrap().views.len(), 11);
+        assert_eq!(Proxies::start(&file, Callers::Processes).await.unwrap().views.len(), 19);
+        let Proxies { views, outside, .. } = Proxies::start(&file, Callers::All).await.unwrap();
         assert_eq!((views.len(), outside.financial), (19, file.financial));
         assert_ne!(outside.buyer, file.buyer);
     }

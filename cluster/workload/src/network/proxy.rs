@@ -99,12 +99,12 @@ pub(super) struct Path {
 }
 
 impl Path {
-    pub fn reversed(&self) -> Path {
+    pub(crate) fn reversed(&self) -> Path {
         Path { from: self.to.clone(), to: self.from.clone(), holes: Arc::clone(&self.holes) }
     }
 
     /// Whether a send of this size stalls its connection.
-    pub fn swallows(&self, bytes: usize) -> bool {
+    pub(crate) fn swallows(&self, bytes: usize) -> bool {
         let holes = self.holes.lock();
         let hit = holes.iter().find(|hole| {
             bytes > hole.over_bytes

@@ -5,8 +5,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use agora_process::Role;
-use agora_process::internal::{ClusterConfig, Endpoint};
+use agora_runtime::{ClusterConfig, Endpoint, Role};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};

@@ -69,7 +69,7 @@ pub fn picture(height: u32, draw: impl FnOnce(&Area) -> Result<()>) -> Result<St
 }
 
 /// Axes and grid in the common style, ready for labels.
-pub fn axes<'a, 'b, 'svg, X, Y>(
+pub(crate) fn axes<'a, 'b, 'svg, X, Y>(
     plot: &'b mut Plot<'a, 'svg, X, Y>,
 ) -> MeshStyle<'a, 'b, X, Y, SVGBackend<'svg>>
 where
@@ -94,7 +94,7 @@ pub fn text(size: u32) -> TextStyle<'static> {
 ///
 /// # Errors
 /// Drawing fails.
-pub fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result<Area<'a>> {
+pub(crate) fn below_legend<'a>(area: &Area<'a>, names: &[(String, RGBColor)]) -> Result<Area<'a>> {
     let (strip, rest) = area.split_vertically(legend_height(names));
     for (index, (name, colour)) in names.iter().enumerate() {
         let x = 12 + (index % PER_ROW) as i32 * (WIDTH as i32 - 12) / PER_ROW as i32;

@@ -5,9 +5,5 @@ mod draw;
 mod page;
 pub(crate) mod panels;
 
-pub use draw::{
-    ACCENT, ALARM, Area, COLOURS, Chart, FAINT, INK, Plot, WIDTH, axes, below_legend, picture, text,
-};
+pub use draw::{ACCENT, ALARM, Area, COLOURS, Chart, FAINT, INK, Plot, WIDTH, picture, text};
 pub use page::{Tone, Verdict, page};
-
-pub use crate::compat::table;

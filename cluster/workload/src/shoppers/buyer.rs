@@ -25,7 +25,7 @@ impl Buyer {
     }
 
     /// Replaces a call whose precondition does not hold.
-    pub fn substitute(&self, wanted: Function) -> Function {
+    pub(crate) fn substitute(&self, wanted: Function) -> Function {
         match wanted {
             Function::CreateBuyer => wanted,
             _ if self.account.username.is_none() => Function::CreateBuyer,

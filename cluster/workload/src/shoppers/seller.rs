@@ -29,7 +29,7 @@ impl Seller {
     }
 
     /// Replaces a call whose precondition does not hold.
-    pub fn substitute(&self, wanted: Function) -> Function {
+    pub(crate) fn substitute(&self, wanted: Function) -> Function {
         match wanted {
             Function::CreateSeller => wanted,
             _ if self.account.username.is_none() => Function::CreateSeller,

@@ -32,19 +32,16 @@ impl Retention {
 
 impl Member {
     /// Keeps the entries after `slot` for a lagging or absent peer, as long as the log has at most `max_bytes`.
-    #[doc(hidden)]
     pub fn keep_log_after(&mut self, slot: Option<Slot>, max_bytes: usize) {
         self.retention.kept = slot.map(|slot| (slot, max_bytes));
     }
 
     /// Purges up to `slot` once the durable state covers it, however short the log is and whoever needs it.
-    #[doc(hidden)]
     pub fn purge_log_upto(&mut self, slot: Slot) {
         self.retention.unwanted = slot;
     }
 
     /// The last slot that was purged.
-    #[doc(hidden)]
     #[must_use]
     pub fn purged(&self) -> Slot {
         self.log.base().slot

@@ -7,9 +7,9 @@ use agora_broadcast::{Delivery, Slot};
 use agora_customer::CustomerDb;
 use agora_machine::{History, MemoryHistory, Record, StateMachine, Timestamp};
 use agora_proto::common::{Code, Idempotency, ItemId, Role};
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::response::Body;
-use agora_proto::customer::{
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::{
     AbortPurchase, AddToCart, BeginPurchase, ClearCart, Command, CreateAccount, OpenSession, RemoveFromCart,
     Response, SaveCart,
 };
@@ -44,7 +44,7 @@ pub fn command(call: u16) -> Bytes {
         }
         10 => Change::RemoveFromCart(RemoveFromCart { token_hash, item, quantity: Some(1) }),
         11 | 12 => Change::SaveCart(SaveCart { token_hash, expected_version: None }),
-        13 => Change::BeginPurchase(BeginPurchase { token_hash, purchase_id, only_go_on: false }),
+        13 => Change::BeginPurchase(BeginPurchase { token_hash, purchase_id, resume_only: false }),
         14 => Change::AbortPurchase(AbortPurchase { purchase_id, reason: None, void_owed: false }),
         _ => Change::ClearCart(ClearCart { token_hash }),
     };

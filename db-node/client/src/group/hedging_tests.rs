@@ -1,10 +1,8 @@
 //! Failure detection and hedging, in virtual time.
 
-use std::net::SocketAddr;
-
 use agora_proto::common::{Code, Refusal};
 use agora_proto::database::{Failure, Reply, failure, reply};
-use agora_proto::product;
+use agora_proto::v1::product;
 use prost::Message;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
@@ -42,8 +40,12 @@ struct Client {
 
 impl Client {
     fn of(peers: &[Peer]) -> Client {
-        let unreachable = |n: usize| (n.to_string(), SocketAddr::from(([127, 0, 0, 1], 1)));
-        let database = Database::connect((0..peers.len()).map(unreachable).collect(), Options::default());
+        let unreachable = |n: usize| (n.to_string(), ([127, 0, 0, 1], 1).into());
+        let database = Database::new(
+            (0..peers.len()).map(unreachable).collect(),
+            Options::default(),
+            Default::default(),
+        );
         // Nothing dials.
         database.group.started.get_or_init(|| CancellationToken::new().drop_guard());
         let client = Client { database, received: Arc::default() };
@@ -144,7 +146,8 @@ async fn a_hedge_that_meets_overload_does_not_fail_the_call() {
 #[tokio::test(start_paused = true)]
 async fn a_transient_refusal_is_certain_only_once_every_attempt_was_refused() {
     let body = Some(product::response::Body::Refusal(Refusal::new(Code::RateLimited, "full")));
-    let reply = Some(reply::Body::Response(product::Response { body }.encode_to_vec().into()));
+    let reply =
+        Some(reply::Body::Response(product::Response { body, ..Default::default() }.encode_to_vec().into()));
     let client = |ms| Client::of(&[ms, 0, 0].map(|ms| Peer { reply: reply.clone(), ..frozen(ms) }));
     assert_eq!(client(500).execute(1).await, 500 * MS);
 

@@ -1,9 +1,9 @@
 //! Delivery addresses. A closed account keeps one only while its purchase has a line that a seller can still ship.
 
-use agora_machine::Timestamp;
-use agora_machine::internal::IDENTITY;
+use agora_machine::{IDENTITY, Timestamp};
 use agora_proto::common::Refusal;
-use agora_proto::v1::customer::{Address, BeginOrder, response::Body};
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::{Address, BeginOrder};
 
 use crate::keys::{PurchaseKey, Role, SaleKey, UserKey};
 use crate::state::CustomerDb;
@@ -55,7 +55,7 @@ impl CustomerDb {
 
     /// Leaves the purchases or sales of a closed account to the sweeps, since there may be any number.
     pub(crate) fn schedule_erasure(&mut self, user: UserKey) {
-        if self.system.require_orders().is_ok() {
+        if self.system.cluster().version >= agora_machine::ORDERS {
             self.orders.erasures.insert(user, (u64::MAX, 0));
         }
     }

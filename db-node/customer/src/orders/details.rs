@@ -3,9 +3,9 @@
 use agora_machine::Timestamp;
 use agora_proto::common::Refusal;
 use agora_proto::limits::{IMAGE_URL_CHARS, SKU_CHARS, TITLE_CHARS};
-use agora_proto::message;
+use agora_proto::v1::customer::response::Body;
 use agora_proto::v1::customer::{
-    CompleteOrder, GetPurchase, LineDetails, PurchaseDetails, PurchaseLine, PurchaseState, response::Body,
+    CompleteOrder, GetPurchase, LineDetails, PurchaseDetails, PurchaseLine, PurchaseState,
 };
 
 use crate::keys::{LineKey, PurchaseKey};
@@ -37,7 +37,7 @@ impl CustomerDb {
         let completed =
             purchase.filter(|it| it.state() == PurchaseState::Completed).ok_or_else(purchase_not_found)?;
         let lines = self.line_details(&completed).into_iter().flatten().collect();
-        Ok(Body::PurchaseDetails(message!(PurchaseDetails { lines })))
+        Ok(Body::PurchaseDetails(PurchaseDetails { lines }))
     }
 
     /// `None` if the purchase was completed without details.

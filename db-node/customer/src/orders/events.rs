@@ -1,13 +1,12 @@
 //! Order events. The command that gives a line a status also appends the event to its seller's feed, so the two can
 //! never disagree, and each feed is in log order.
 
-use agora_machine::Timestamp;
-use agora_machine::internal::EVENTS;
+use agora_machine::{EVENTS, Timestamp};
 use agora_proto::common::Refusal;
 use agora_proto::limits::{EVENT_KEPT, PAGE_ITEMS_MAX};
-use agora_proto::message;
 use agora_proto::v1::customer::list_events::Start;
-use agora_proto::v1::customer::{CursorExpired, Event, EventCursor, EventPage, ListEvents, response::Body};
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::{CursorExpired, Event, EventCursor, EventPage, ListEvents};
 use bytes::Bytes;
 
 use crate::keys::LineKey;
@@ -38,7 +37,6 @@ impl CustomerDb {
     }
 
     pub(crate) fn list_events(&self, query: &ListEvents) -> Result<Body, Refusal> {
-        self.system.require(EVENTS)?;
         let seller = self.sessions.seller(&validate::token_hash(&query.token_hash)?, self.clock.now())?;
         if !(1..=PAGE_ITEMS_MAX).contains(&query.limit) {
             return Err(Refusal::field("limit", format!("must be 1 to {PAGE_ITEMS_MAX}")));
@@ -58,18 +56,18 @@ impl CustomerDb {
             } else {
                 "the shop was restored to a time before this cursor".into()
             };
-            return Ok(Body::CursorExpired(message!(CursorExpired { why })));
+            return Ok(Body::CursorExpired(CursorExpired { why }));
         }
         let mut found = self.feeds.after(seller, after, query.limit);
         let next = Some(cursor(found.last().map_or(after, |(position, _)| *position)));
         found.retain(|(position, _)| !(agora_sabotage::skips_events() && position.number % 5 == 0));
         let events = found.iter().map(|(position, event)| self.event(*position, event)).collect();
-        Ok(Body::EventPage(message!(EventPage { events, next })))
+        Ok(Body::EventPage(EventPage { events, next }))
     }
 
     fn event(&self, position: Position, event: &EventRow) -> Event {
         let details = self.orders.details.get(&event.line).unwrap_or_default();
-        message!(Event {
+        Event {
             cursor: Some(cursor(position)),
             status: event.status.to_wire().into(),
             purchase_id: Bytes::copy_from_slice(&event.line.purchase.0),
@@ -78,10 +76,10 @@ impl CustomerDb {
             price_cents: event.price_cents,
             title: details.title,
             sku: details.sku,
-        })
+        }
     }
 }
 
 fn cursor(position: Position) -> EventCursor {
-    message!(EventCursor { number: position.number, at_ms: position.date_ms })
+    EventCursor { number: position.number, at_ms: position.date_ms }
 }

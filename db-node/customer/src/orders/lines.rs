@@ -6,10 +6,9 @@
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::TRACKING_CHARS;
-use agora_proto::message;
+use agora_proto::v1::customer::response::Body;
 use agora_proto::v1::customer::{
     AdvanceRefund, ChangeLine, ClaimPurchases, Done, LineChanged, Refund, RefundStep, Refunds, SetTracking,
-    response::Body,
 };
 use bytes::Bytes;
 
@@ -60,7 +59,7 @@ impl CustomerDb {
         }
         self.erase_address_if_due(key.purchase);
         self.sessions.used(&token, now);
-        Ok(Body::LineChanged(message!(LineChanged { refund: self.refund(key, &row) })))
+        Ok(Body::LineChanged(LineChanged { refund: self.refund(key, &row) }))
     }
 
     pub(crate) fn set_tracking(&mut self, now: Timestamp, command: SetTracking) -> Result<Body, Refusal> {
@@ -113,18 +112,18 @@ impl CustomerDb {
         let claimed = self.orders.refunds.claim(claim, pending, now, limit);
         let refunds =
             claimed.into_iter().filter_map(|key| self.refund(key, &self.orders.line(key))).collect();
-        Ok(Body::Refunds(message!(Refunds { refunds })))
+        Ok(Body::Refunds(Refunds { refunds }))
     }
 
     /// The refund of a line, if it was cancelled or refunded.
     pub(crate) fn refund(&self, key: LineKey, row: &LineRow) -> Option<Refund> {
         let purchase = row.status.is_refund().then(|| self.purchases.row(key.purchase))??;
-        Some(message!(Refund {
+        Some(Refund {
             purchase_id: Bytes::copy_from_slice(&key.purchase.0),
             line: purchase.bought().get(usize::from(key.line)).map(bought_to_wire),
             restock: row.restock,
             pending: row.pending_to_wire(),
-        }))
+        })
     }
 
     /// The refund of a purchase's line, finished or not.

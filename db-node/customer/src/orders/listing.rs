@@ -3,10 +3,10 @@
 
 use agora_proto::common::Refusal;
 use agora_proto::limits::PAGE_ITEMS_MAX;
-use agora_proto::message;
+use agora_proto::v1::customer::response::Body;
 use agora_proto::v1::customer::{
     GetSoldLine, HasBought, ListPurchases, ListSales, ListSoldLines, Order, OrderPage, Purchase, Sale,
-    SaleCursor, SalePage, SoldLine, SoldLinePage, response::Body,
+    SaleCursor, SalePage, SoldLine, SoldLinePage,
 };
 use prost::Message;
 
@@ -24,21 +24,17 @@ impl CustomerDb {
             let bytes = order.details.iter().map(Message::encoded_len).sum();
             (order, bytes)
         })?;
-        Ok(Body::OrderPage(message!(OrderPage {
-            orders,
-            next: page.next,
-            items_purchased: page.items_purchased
-        })))
+        Ok(Body::OrderPage(OrderPage { orders, next: page.next, items_purchased: page.items_purchased }))
     }
 
     fn order(&self, purchase: Purchase) -> Order {
         let (lines, details) = (self.line_states(&purchase), self.line_details(&purchase));
-        message!(Order {
+        Order {
             ship_to: self.address(purchase.buyer_id, PurchaseKey::of(&purchase)),
             purchase: Some(purchase),
             lines,
             details: details.into_iter().flatten().collect(),
-        })
+        }
     }
 
     pub(crate) fn list_sold_lines(&self, query: &ListSoldLines) -> Result<Body, Refusal> {
@@ -46,7 +42,7 @@ impl CustomerDb {
         let status = query.status.map(|status| Status::from_wire(status).ok_or_else(unknown)).transpose()?;
         let (keys, page) = self.list_sales(&query.page.unwrap_or_default(), status)?;
         let sales = keys.iter().zip(page.sales).map(|(key, sale)| self.sold_line(key, sale));
-        Ok(Body::SoldLinePage(message!(SoldLinePage { sales: sales.collect(), next: page.next })))
+        Ok(Body::SoldLinePage(SoldLinePage { sales: sales.collect(), next: page.next }))
     }
 
     pub(crate) fn get_sold_line(&self, query: &GetSoldLine) -> Result<Body, Refusal> {
@@ -57,7 +53,7 @@ impl CustomerDb {
     fn sold_line(&self, key: &SaleKey, sale: Sale) -> SoldLine {
         let (ship_to, state) = (self.address(sale.buyer_id, key.purchase), self.orders.line(key.line()));
         let details = sale.line.as_ref().and_then(|line| self.details(key.line(), line));
-        message!(SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()), details })
+        SoldLine { sale: Some(sale), ship_to, state: Some(state.to_wire()), details }
     }
 
     pub(crate) fn has_bought(&self, query: &HasBought) -> Result<Body, Refusal> {

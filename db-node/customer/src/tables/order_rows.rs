@@ -3,7 +3,6 @@
 use std::fmt;
 
 use agora_proto::common::ItemId;
-use agora_proto::message;
 use agora_proto::v1::customer::{Address, LineDetails, LineState, LineStatus, RefundStep};
 use serde::{Deserialize, Serialize};
 
@@ -65,12 +64,12 @@ impl LineRow {
     }
 
     pub(crate) fn to_wire(&self) -> LineState {
-        message!(LineState {
+        LineState {
             status: self.status.to_wire().into(),
             tracking: self.tracking.clone(),
             restock: self.restock,
             pending: self.pending_to_wire(),
-        })
+        }
     }
 }
 
@@ -85,7 +84,7 @@ pub(crate) struct DetailsRow {
 impl DetailsRow {
     pub(crate) fn into_wire(self, item: Option<ItemId>) -> LineDetails {
         let DetailsRow { sku, title, image_url } = self;
-        message!(LineDetails { item, sku, title, image_url })
+        LineDetails { item, sku, title, image_url }
     }
 }
 
@@ -107,6 +106,6 @@ impl From<Address> for AddressRow {
 
 impl From<AddressRow> for Address {
     fn from(AddressRow([name, street, city, postal_code, region, country, contact]): AddressRow) -> Self {
-        message!(Address { name, street, city, postal_code, region, country, contact })
+        Address { name, street, city, postal_code, region, country, contact }
     }
 }

@@ -1,9 +1,9 @@
-//! Odd bytes mean what they mean to a node that tries the three retired `Command` messages in turn.
+//! Odd bytes mean what they meant when logs were first applied, by nodes that tried three sets of fields in turn.
 
-use agora_proto::{customer_extension, orders, v1};
+use agora_proto::{CallMessage, v1};
 
 use super::*;
-use crate::calls::parse_command;
+use crate::codec::parse_command;
 
 fn field(number: u32, value: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -19,22 +19,26 @@ struct Meaning {
     needs_operator: bool,
 }
 
-fn by_retired_messages(bytes: &[u8]) -> Option<Meaning> {
+fn by_sets_of_fields(bytes: &[u8]) -> Option<Meaning> {
     let with_envelope = || {
-        let Command { idempotency, session, claim, body } = Command::decode(bytes).ok()?;
+        let Command { idempotency, session, claim, body } =
+            Command::decode_fields(bytes, &|field| field < 100).ok()?;
         let (has_key, has_session) = (idempotency.is_some(), !session.is_empty());
         let is_valid =
             idempotency.map_or(claim.is_none(), |it| it.key.len() == 32) && [0, 32].contains(&session.len());
         let (needs_operator, mut call) = (matches!(body, Some(Change::SetDisabled(_))), Vec::new());
         match body {
             Some(body) => body.encode(&mut call),
-            None => orders::Command::decode(bytes).ok()?.body?.encode(&mut call),
+            None => Command::decode_fields(bytes, &|field| matches!(field, 1 | 17 | 300..=303))
+                .ok()?
+                .body?
+                .encode(&mut call),
         }
         is_valid.then_some(Meaning { call, has_key, has_session, needs_operator })
     };
     with_envelope().or_else(|| {
         let mut call = Vec::new();
-        customer_extension::Command::decode(bytes).ok()?.body?.encode(&mut call);
+        Command::decode_fields(bytes, &|field| matches!(field, 200..=201)).ok()?.body?.encode(&mut call);
         Some(Meaning { call, needs_operator: true, ..Meaning::default() })
     })
 }
@@ -52,13 +56,12 @@ fn any_four_fields_give_the_same_call_and_need_the_same_role() {
             call: v1::customer::Command::from(parsed.change).encode_to_vec(),
             has_key: parsed.once.is_some(),
             has_session: parsed.session.is_some(),
-            needs_operator: CustomerDb::is_operator_command(&bytes),
+            needs_operator: CustomerDb::command_sender(&bytes) == agora_machine::Sender::Operator,
         });
-        assert_eq!(meaning, by_retired_messages(&bytes), "{bytes:02x?}");
+        assert_eq!(meaning, by_sets_of_fields(&bytes), "{bytes:02x?}");
     }
 }
 
-/// The messages are `#[non_exhaustive]`, so the compiler does not notice a call without an arm.
 #[test]
 fn every_call_is_dispatched() {
     let mut subject = Subject::new().at_version(agora_machine::CLUSTER_VERSION);

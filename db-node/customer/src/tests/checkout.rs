@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use agora_machine::internal::{CHECKOUT, EVENTS};
+use agora_machine::{CHECKOUT, EVENTS};
 use rand::prelude::*;
 
 use super::*;
@@ -37,12 +37,11 @@ impl Subject {
     ) -> Begun {
         let Change::BeginPurchase(begin) = begin(session, purchase) else { unreachable!() };
         let line = |&(number, quantity): &(u64, u32)| CartLine { item: item(number), quantity };
-        let checkout = message!(v1::Checkout {
-            order: Some(message!(v1::BeginOrder { purchase: Some(begin) })),
-            expected_lines: lines
-                .map(|lines| message!(v1::CartLines { lines: lines.iter().map(line).collect() })),
+        let checkout = v1::Checkout {
+            order: Some(v1::BeginOrder { purchase: Some(begin), ..Default::default() }),
+            expected_lines: lines.map(|lines| v1::CartLines { lines: lines.iter().map(line).collect() }),
             expected_saved_version: version,
-        });
+        };
         match self.apply(key(purchase, 1), v1::command::Body::Checkout(checkout)) {
             Ok(v1::response::Body::Purchase(_)) => Begun::Yes,
             Ok(v1::response::Body::CartChanged(_)) => Begun::CartChanged,

@@ -1,6 +1,6 @@
 //! One sale, its tracking note, and an operator's reset of a password.
 
-use agora_machine::internal::CHECKOUT;
+use agora_machine::CHECKOUT;
 use v1::LineStatus;
 
 use super::orders::{BUYER, OTHER_SELLER, SELLER, change};
@@ -9,16 +9,13 @@ use super::*;
 impl Subject {
     fn set_tracking(&mut self, session: u8, number: u64, tracking: &str) -> Result<(), Code> {
         let (token_hash, purchase_id, item) = (token(session), purchase_id(1), item(number));
-        let command = message!(v1::SetTracking { token_hash, purchase_id, item, tracking: tracking.into() });
+        let command = v1::SetTracking { token_hash, purchase_id, item, tracking: tracking.into() };
         self.apply(None, v1::command::Body::SetTracking(command)).map(drop)
     }
 
     fn tracking(&self, seller: u8, number: u64) -> Result<String, Code> {
-        let query = message!(v1::GetSoldLine {
-            seller_id: seller.into(),
-            purchase_id: purchase_id(1),
-            item: item(number)
-        });
+        let query =
+            v1::GetSoldLine { seller_id: seller.into(), purchase_id: purchase_id(1), item: item(number) };
         match self.look_up(v1::query::Body::GetSoldLine(query))? {
             v1::response::Body::SoldLine(line) => Ok(line.state.unwrap().tracking),
             other => panic!("{other:?}"),
@@ -50,13 +47,12 @@ fn a_reset_replaces_one_password_and_ends_only_that_users_sessions() {
     subject.login(1, 3).unwrap();
     let reset = |role: Role, password_hash: &str| {
         let (username, password_hash) = ("ADA".into(), password_hash.into());
-        v1::command::Body::ResetPassword(message!(v1::ResetPassword {
-            role: role.into(),
-            username,
-            password_hash
-        }))
+        v1::command::Body::ResetPassword(v1::ResetPassword { role: role.into(), username, password_hash })
     };
-    assert!(CustomerDb::is_operator_command(&v1::Command::from(reset(Role::Buyer, "$new")).encode_to_vec()));
+    assert!(
+        CustomerDb::command_sender(&v1::Command::from(reset(Role::Buyer, "$new")).encode_to_vec())
+            == agora_machine::Sender::Operator
+    );
     for wrong in [reset(Role::Seller, "$new"), reset(Role::Buyer, "plain"), reset(Role::Buyer, "")] {
         assert_eq!(subject.apply(None, wrong), Err(Code::InvalidField));
     }

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use agora_machine::internal::{EVENTS, IDENTITY};
-use agora_machine::{History, MemoryHistory};
+use agora_machine::{EVENTS, History, IDENTITY, MemoryHistory};
 use agora_proto::limits::{CART_LINES, EVENT_KEPT, IMAGE_URL_CHARS, TITLE_CHARS};
-use agora_proto::message;
 use agora_proto::v1::customer::list_events::Start;
 use agora_proto::v1::customer::{
     self as v1, CompleteOrder, Event, EventCursor, EventPage, LineDetails, LineStatus, ListEvents,
@@ -27,12 +25,12 @@ fn body(response: &[u8]) -> Result<v1::response::Body, Code> {
 }
 
 fn coat(number: u64, title: &str) -> LineDetails {
-    message!(LineDetails { item: item(number), sku: format!("C-{number}"), title: title.into() })
+    LineDetails { item: item(number), sku: format!("C-{number}"), title: title.into(), ..Default::default() }
 }
 
 fn complete_order(purchase: u8, lines: &[(u64, u32)], details: Vec<LineDetails>) -> CompleteOrder {
     let Change::CompletePurchase(complete) = complete(purchase, lines) else { unreachable!() };
-    message!(CompleteOrder { purchase: Some(complete), details })
+    CompleteOrder { purchase: Some(complete), details, ..Default::default() }
 }
 
 impl Subject {
@@ -66,11 +64,7 @@ impl Subject {
     }
 
     fn list_events(&self, session: u8, start: Option<Start>, limit: u32) -> Result<v1::response::Body, Code> {
-        self.ask_v1(v1::query::Body::ListEvents(message!(ListEvents {
-            token_hash: token(session),
-            start,
-            limit
-        })))
+        self.ask_v1(v1::query::Body::ListEvents(ListEvents { token_hash: token(session), start, limit }))
     }
 
     /// The page, or why the cursor has expired.
@@ -169,7 +163,7 @@ fn a_feed_is_only_its_sellers_and_starts_with_cluster_version_10() {
         Vec::from_iter(feed.iter().map(|it| (it.status(), it.quantity, it.price_cents))),
         [(LineStatus::Shipped, 2, 5)]
     );
-    let empty = |next| Ok(v1::response::Body::EventPage(message!(EventPage { next })));
+    let empty = |next| Ok(v1::response::Body::EventPage(EventPage { next, ..Default::default() }));
     assert_eq!(subject.list_events(SELLER, Some(Start::Now(Default::default())), 9), empty(feed[0].cursor));
     assert_eq!(subject.list_events(OTHER_SELLER, None, 9), empty(Some(EventCursor::default())));
     let refused = [(BUYER, 9), (77, 9), (SELLER, 0), (SELLER, 101)]
@@ -200,7 +194,7 @@ fn events_stay_for_30_days_and_only_a_cursor_that_would_skip_one_expires() {
 
     subject.idle(DAY_MS);
     subject.reinstall();
-    assert_eq!(subject.page(None, 9).unwrap(), message!(EventPage { next: cursors[3] }));
+    assert_eq!(subject.page(None, 9).unwrap(), EventPage { next: cursors[3], ..Default::default() });
     assert_eq!(subject.db.records().filter(|record| record.key[0] == 22).count(), 0);
     subject.buy(3);
     assert_eq!(subject.page(cursors[3], 9).unwrap().events.len(), 2, "a quiet seller's cursor stays valid");
@@ -284,8 +278,11 @@ fn a_page_of_the_largest_orders_fits_into_a_message() {
     for purchase in 1..=5 {
         subject.begin_with(purchase, &lines);
         for (number, _) in &lines {
-            let details =
-                message!(LineDetails { item: item(*number), image_url: "🦀".repeat(IMAGE_URL_CHARS) });
+            let details = LineDetails {
+                item: item(*number),
+                image_url: "🦀".repeat(IMAGE_URL_CHARS),
+                ..Default::default()
+            };
             let mut order = complete_order(purchase, &lines, vec![details]);
             order.has_more = *number < CART_LINES as u64;
             subject.complete_with(order).unwrap();

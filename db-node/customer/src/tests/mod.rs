@@ -1,5 +1,4 @@
 //! Example-based tests and their harness. `random` checks against a model.
-#![allow(clippy::disallowed_types, reason = "the retired messages must still get their responses")]
 
 mod accounts;
 mod calls;
@@ -8,8 +7,8 @@ mod checkout;
 mod corrections;
 mod dedup;
 mod events;
-mod extension;
 mod model;
+mod operations;
 mod orders;
 mod purchases;
 mod random;
@@ -21,13 +20,12 @@ mod sweep;
 
 use agora_machine::{StateMachine, Timestamp, report_command};
 use agora_proto::common::{Code, Idempotency, ItemId, Refusal, Role};
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::query::Body as Question;
-use agora_proto::customer::response::Body;
-use agora_proto::customer::*;
-use agora_proto::message;
 use agora_proto::system::Report;
 use agora_proto::v1::customer as v1;
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::query::Body as Question;
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::*;
 use bytes::Bytes;
 use prost::Message;
 
@@ -143,7 +141,8 @@ impl Subject {
         key: Option<Idempotency>,
         change: v1::command::Body,
     ) -> Result<v1::response::Body, Code> {
-        let command = message!(v1::Command { idempotency: key, body: Some(change) }).encode_to_vec();
+        let command =
+            v1::Command { idempotency: key, body: Some(change), ..Default::default() }.encode_to_vec();
         read_current(&self.db.apply(Timestamp(self.now), &command))
     }
 
@@ -195,7 +194,7 @@ fn begin(n: u8, purchase: u8) -> Change {
     Change::BeginPurchase(BeginPurchase {
         token_hash: token(n),
         purchase_id: purchase_id(purchase),
-        only_go_on: false,
+        resume_only: false,
     })
 }
 
@@ -203,7 +202,7 @@ fn resume(n: u8, purchase: u8) -> Change {
     Change::BeginPurchase(BeginPurchase {
         token_hash: token(n),
         purchase_id: purchase_id(purchase),
-        only_go_on: true,
+        resume_only: true,
     })
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use agora_proto::common::{Code, Idempotency, ItemId, Role};
-use agora_proto::customer::command::Body as Change;
-use agora_proto::customer::query::Body as Question;
-use agora_proto::customer::response::Body;
-use agora_proto::customer::*;
+use agora_proto::v1::customer::command::Body as Change;
+use agora_proto::v1::customer::query::Body as Question;
+use agora_proto::v1::customer::response::Body;
+use agora_proto::v1::customer::*;
 use bytes::Bytes;
 
 /// A refusal's code and field.
@@ -441,7 +441,7 @@ impl Model {
             return self.purchase(id);
         }
         let session = self.buyer(token)?;
-        if command.only_go_on {
+        if command.resume_only {
             return Err(field("purchase_id"));
         }
         let (buyer_id, lines) = (session.user, session.lines.clone());

@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 
 use agora_proto::limits::PURCHASE_LEASE;
-use agora_proto::message;
-use agora_proto::orders::command::Body as OrderChange;
-use agora_proto::orders::query::Body as OrderQuestion;
-use agora_proto::orders::response::Body as Answer;
-use agora_proto::orders::{
-    self, Address, AdvanceRefund, BeginOrder, ChangeLine, HasBought, LineStatus, RefundStep,
+use agora_proto::v1::customer::command::Body as OrderChange;
+use agora_proto::v1::customer::query::Body as OrderQuestion;
+use agora_proto::v1::customer::response::Body as Answer;
+use agora_proto::v1::customer::{
+    Address, AdvanceRefund, BeginOrder, ChangeLine, HasBought, LineStatus, ListSoldLines, OrderPage,
+    RefundStep, SoldLine,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::SWEEP_MAX;
-use crate::limits::ms;
+use crate::limits::{SWEEP_MAX, ms};
 
 /// Sessions. The seller of all items is number 9.
 pub(super) const BUYER: u8 = 1;
@@ -28,11 +27,11 @@ const STATUSES: [LineStatus; 4] =
 
 fn address() -> Address {
     let [name, street, city, country] = ["Ada", STREET, "London", "GB"].map(String::from);
-    message!(Address { name, street, city, country })
+    Address { name, street, city, country, ..Default::default() }
 }
 
 fn answer(response: &[u8]) -> Result<Answer, Code> {
-    match orders::Response::decode(response).unwrap().body.unwrap() {
+    match Response::decode(response).unwrap().body.unwrap() {
         Answer::Refusal(refusal) => Err(refusal.code()),
         body => Ok(body),
     }
@@ -40,23 +39,24 @@ fn answer(response: &[u8]) -> Result<Answer, Code> {
 
 fn begin_order(purchase: u8, ship_to: Address) -> OrderChange {
     let Change::BeginPurchase(begin) = begin(BUYER, purchase) else { unreachable!() };
-    OrderChange::BeginOrder(message!(BeginOrder { purchase: Some(begin), ship_to: Some(ship_to) }))
+    OrderChange::BeginOrder(BeginOrder { purchase: Some(begin), ship_to: Some(ship_to) })
 }
 
 pub(super) fn change(session: u8, purchase: u8, number: u64, to: LineStatus) -> OrderChange {
     let (token_hash, purchase_id, item) = (token(session), purchase_id(purchase), item(number));
-    OrderChange::ChangeLine(message!(ChangeLine {
+    OrderChange::ChangeLine(ChangeLine {
         token_hash,
         purchase_id,
         item,
         to: to.into(),
-        tracking: "T1".into()
-    }))
+        tracking: "T1".into(),
+        ..Default::default()
+    })
 }
 
 fn advance(purchase: u8, number: u64, done: RefundStep) -> OrderChange {
     let (purchase_id, item) = (purchase_id(purchase), item(number));
-    OrderChange::AdvanceRefund(message!(AdvanceRefund { purchase_id, item, done: done.into() }))
+    OrderChange::AdvanceRefund(AdvanceRefund { purchase_id, item, done: done.into() })
 }
 
 pub(super) fn party(to: LineStatus) -> u8 {
@@ -82,8 +82,11 @@ impl Subject {
         idempotency: Option<Idempotency>,
         body: OrderChange,
     ) -> Result<Answer, Code> {
-        let command = message!(orders::Command { idempotency, body: Some(body) }).encode_to_vec();
-        assert!(CustomerDb::check(&command).is_ok() && !CustomerDb::is_operator_command(&command));
+        let command = Command { idempotency, body: Some(body), ..Default::default() }.encode_to_vec();
+        assert!(
+            CustomerDb::check(&command).is_ok()
+                && CustomerDb::command_sender(&command) == agora_machine::Sender::Frontend
+        );
         assert!(self.db.command_reads_history(&command));
         answer(&self.db.apply(Timestamp(self.now), &command))
     }
@@ -93,7 +96,7 @@ impl Subject {
     }
 
     fn ask_orders(&self, body: OrderQuestion) -> Answer {
-        let query = message!(orders::Query { body: Some(body) }).encode_to_vec();
+        let query = Query { body: Some(body) }.encode_to_vec();
         answer(&self.db.query(Timestamp(self.now), &query).unwrap()).unwrap()
     }
 
@@ -105,7 +108,7 @@ impl Subject {
         self.run(complete(purchase, &[(1, 2), (2, 2)])).unwrap();
     }
 
-    fn orders_of(&self, session: u8) -> orders::OrderPage {
+    fn orders_of(&self, session: u8) -> OrderPage {
         let list = ListPurchases { token_hash: token(session), limit: 100, after: None };
         let Answer::OrderPage(page) = self.ask_orders(OrderQuestion::ListOrders(list)) else {
             panic!("no page")
@@ -114,12 +117,12 @@ impl Subject {
     }
 
     /// All pages.
-    fn sales_of(&self, seller: u8, status: Option<LineStatus>) -> Vec<orders::Sale> {
+    fn sales_of(&self, seller: u8, status: Option<LineStatus>) -> Vec<SoldLine> {
         let (mut sales, mut after) = (Vec::new(), None);
         loop {
             let page = Some(ListSales { seller_id: seller.into(), limit: 3, after });
-            let list = message!(orders::ListSales { page, status: status.map(i32::from) });
-            let Answer::SalePage(page) = self.ask_orders(OrderQuestion::ListSales(list)) else {
+            let list = ListSoldLines { page, status: status.map(i32::from) };
+            let Answer::SoldLinePage(page) = self.ask_orders(OrderQuestion::ListSoldLines(list)) else {
                 panic!("no page")
             };
             sales.extend(page.sales);
@@ -328,7 +331,7 @@ fn a_cancelled_line_is_no_proof_of_purchase() {
     subject.buy(1);
     subject.order(change(BUYER, 1, 1, LineStatus::Cancelled)).unwrap();
     let answers = [(1, 1), (1, 2), (1, 3), (2, 2)].map(|(buyer_id, number)| {
-        subject.ask_orders(OrderQuestion::HasBought(message!(HasBought { buyer_id, item: item(number) })))
+        subject.ask_orders(OrderQuestion::HasBought(HasBought { buyer_id, item: item(number) }))
     });
     assert_eq!(answers, [false, true, false, false].map(Answer::HasBought));
 }

@@ -101,7 +101,7 @@ impl Generator {
             21..=23 => Change::BeginPurchase(BeginPurchase {
                 token_hash: self.token(),
                 purchase_id: self.purchase_id(),
-                only_go_on: self.one_in(6),
+                resume_only: self.one_in(6),
             }),
             24..=26 => {
                 let n = self.below(12);
@@ -267,5 +267,5 @@ fn responses_match_the_model() {
 #[test]
 fn cluster_version_2_is_applied_as_it_was_released() {
     let [a, b, c, d, ..] = (0..10).fold([0; 32], |hash, seed| key_hash(&[&hash, &run(seed).1]));
-    assert_eq!((CustomerDb::REPLAYS_FROM, u32::from_be_bytes([a, b, c, d])), (2, 0xdf9f_b964));
+    assert_eq!(u32::from_be_bytes([a, b, c, d]), 0xdf9f_b964);
 }

@@ -1,7 +1,7 @@
 //! The account security of cluster version 4, and its absence in version 3.
 
 use super::*;
-use crate::SESSIONS_PER_USER_MAX;
+use crate::limits::SESSIONS_PER_USER_MAX;
 
 impl Subject {
     pub(super) fn restart(&mut self) {

@@ -5,8 +5,8 @@ use agora_proto::raft as pb;
 use agora_proto::raft::append_reply::Outcome;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
-use agora_recorder::Class::{Protocol, ReadRound, Routine};
-use agora_recorder::{Label, label};
+use agora_runtime::recorder::Class::{Protocol, ReadRound, Routine};
+use agora_runtime::recorder::{Label, label};
 
 use crate::rpc;
 use crate::types::NodeId;

@@ -22,7 +22,6 @@
 //! - A read is served only after a quorum has confirmed the leader since the read began.
 
 mod async_runtime;
-mod compat;
 mod config;
 mod describe;
 mod election;
@@ -49,14 +48,9 @@ mod types;
 mod validate;
 mod view;
 mod wire;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    #[cfg(fuzzing)]
-    pub use crate::fuzz::fuzz_raft;
-    pub use crate::log::store::LogStore;
-    pub use crate::membership::roster::Roster;
-    pub use crate::recovery::{bootstrap, recover};
-    pub use crate::start::{Loaded, Running, StartError, start, start_loaded};
-}
+#[cfg(fuzzing)]
+pub use fuzz::fuzz_raft;
+pub use log::store::LogStore;
+pub use membership::roster::Roster;
+pub use recovery::{bootstrap, recover};
+pub use start::{Loaded, Running, StartError, start, start_loaded};

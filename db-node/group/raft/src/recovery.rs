@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use agora_group_replica::machine::MachineKind;
-use agora_group_replica::machine_version::{self, Unapplied};
 use agora_group_replica::membership::Peers;
 use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
 use agora_machine::Timestamp;
 use agora_proto::raft::AppliedPosition;
 use agora_storage::Directory;
-use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use prost::Message;
 use tokio::sync::watch;
@@ -32,7 +30,6 @@ pub async fn recover(
 ) -> Result<u64, RecoveryError> {
     let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
     let first = directories.first().ok_or_else(nothing)?;
-    let is_incompatible = machine_version::is_incompatible(kind.version, &survivor.log());
     let log = LogStore::open(survivor.log()).map_err(RecoveryError::Log)?;
     let replica = open_copy(kind, survivor, first)?;
     let machine = StateMachineStore::new(replica.clone(), log.clone(), watch::channel(0).0);
@@ -43,10 +40,6 @@ pub async fn recover(
         let entries = log.read(next, u64::MAX, READ_BYTES).await.map_err(log_failed)?;
         let Some(last) = entries.last() else { break };
         next = last.log_id.index + 1;
-        let has_commands = entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
-        if is_incompatible && has_commands {
-            return Err(Unapplied { directory: survivor.path().display().to_string() }.into());
-        }
         let entries =
             futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))).collect::<Vec<_>>());
         machine.apply(entries).await.map_err(log_failed)?;

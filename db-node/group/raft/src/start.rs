@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use agora_group_replica::handle::{Failure, GroupHandle};
 use agora_group_replica::machine::MachineKind;
-use agora_group_replica::machine_version::{self, MachineVersion, Unapplied};
 use agora_group_replica::membership::{AnotherPlace, MemberOptions, Peers};
 use agora_group_replica::peer::{Dial, Handshake, Lineage, Links, Notes, PeerService, Tcp, Timing};
 use agora_group_replica::replica::history::Alarm;
@@ -14,14 +13,10 @@ use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::runtime;
 use agora_group_replica::snapshot::Sink;
 use agora_group_replica::status::{GroupStatus, Protocol, Publisher};
-use agora_proto::raft as pb;
-use agora_storage::internal::REMEDIES;
-use agora_storage::{Directory, Log, LogBatch};
+use agora_storage::{Directory, LogBatch, REMEDIES};
 use futures::future::BoxFuture;
-use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
-use prost::Message;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -30,12 +25,10 @@ use tokio_util::task::TaskTracker;
 use crate::config;
 use crate::election::timer::ElectionTimer;
 use crate::group_id::SameGroup;
-use crate::log::change::{PURGED, position};
-use crate::log::store::{LogStore, read_from_disk};
+use crate::log::store::LogStore;
 use crate::maintenance::Maintenance;
-use crate::membership::address_book;
 use crate::membership::roster::Roster;
-use crate::membership::{bootstrap, reconcile};
+use crate::membership::{address_book, bootstrap, reconcile};
 use crate::network::Network;
 use crate::requests::commands;
 use crate::requests::proposer::Proposer;
@@ -84,9 +77,6 @@ pub enum StartError {
     /// This node's disk belongs to another member id.
     #[error(transparent)]
     Place(#[from] AnotherPlace),
-    /// The log has commands that the previous state-machine version did not apply.
-    #[error(transparent)]
-    Unapplied(#[from] Unapplied),
     /// Loading was cancelled or panicked.
     #[error("startup was interrupted: {0}")]
     CutOff(String),
@@ -144,7 +134,7 @@ impl Running {
     }
 
     /// Transfers leadership if this node leads. Commands pause for a few milliseconds.
-    pub async fn hand_over(&self) {
+    pub async fn transfer_leadership(&self) {
         if timeout(GRACE, self.roster.transfer_leadership()).await.is_err() {
             tracing::warn!("the leadership transfer is taking long; no longer waiting for it");
         }
@@ -156,7 +146,7 @@ impl Running {
     /// # Errors
     /// The state could not be synced. The log still holds every acknowledged write.
     pub async fn stop(self) -> Result<(), ReplicaError> {
-        self.hand_over().await;
+        self.transfer_leadership().await;
         self.closing.cancel();
         self.callers.close();
         if timeout(GRACE, self.callers.wait()).await.is_err() {
@@ -237,48 +227,14 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
         let state_failed = |why| StartError::State { directory: path.clone(), why };
         let replica = Replica::open(kind, directory.state()).map_err(state_failed)?;
         let log = directory.log();
-        let applied = applied_index(replica.position().as_deref());
-        if machine_version::is_incompatible(kind.version, &log)
-            && has_unapplied(&log, applied).map_err(log_failed)?
-        {
-            return Err(Unapplied { directory: path }.into());
-        }
-        record_version(kind.version, &log, &replica).map_err(log_failed)?;
+        let rules = LogBatch { meta: vec![kind.rules_meta()], ..LogBatch::default() };
+        log.write(rules).and_then(|()| log.sync()).map_err(|error| log_failed(error.to_string()))?;
         let notes = Notes::new(Lineage::open(&log).map_err(|error| log_failed(error.to_string()))?);
         let log = LogStore::open(log).map_err(log_failed)?;
         let scratch = directory.scratch().map_err(|error| state_failed(error.into()))?;
         Ok(Loaded { disk: directory.disk().as_u128(), log, replica, scratch, path, notes })
     });
     loaded.await.map_err(|error| StartError::CutOff(error.to_string()))?
-}
-
-/// Records the [`machine_version`], and purges the applied entries if it has changed. Blocks.
-fn record_version(version: MachineVersion, log: &Log, replica: &Replica) -> Result<(), String> {
-    let mut batch = LogBatch { meta: vec![machine_version::meta(version)], ..LogBatch::default() };
-    if machine_version::is_incompatible(version, log) {
-        let state = replica.sync().map_err(|error| error.to_string())?;
-        let state = state.and_then(|bytes| pb::AppliedPosition::decode(&*bytes).ok());
-        let applied = state.and_then(|state| state.log_id);
-        if let Some(applied) = applied.filter(|applied| log.purged() < Some(position(applied.index))) {
-            batch.purge_upto = Some(position(applied.index));
-            batch.meta.push((PURGED, Some(applied.encode_to_vec())));
-        }
-        // A new disk has no recorded version, which reads as the first one, but it has applied nothing.
-        if applied.is_some() {
-            tracing::info!(
-                version = version.own,
-                ?applied,
-                "the state-machine version changed since the last start"
-            );
-        }
-    }
-    log.write(batch).and_then(|()| log.sync()).map_err(|error| error.to_string())
-}
-
-/// Whether the log has commands after `applied`. Blocks.
-fn has_unapplied(log: &Log, applied: u64) -> Result<bool, String> {
-    let entries = read_from_disk(log, applied + 1, u64::MAX - 1, usize::MAX)?;
-    Ok(entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Normal(_))))
 }
 
 /// Purges a log that ends before the state, as after a crash during a snapshot install. openraft does so too,
@@ -340,12 +296,12 @@ async fn assemble(
         StateMachineStore::new(replica.clone(), log.clone(), publish_applied).map_err(log_failed)?;
     let me = NodeId::new(member, disk);
     AnotherPlace::check(&path, machine.member_of_disk(me), member)?;
-    let version = replica.kind().version.own;
+    let rules = replica.kind().rules;
     let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
     let (group, strangers) = (machine.group(), Arc::new(Strangers::to(&members)));
     let hooks = Box::new(SameGroup { own: machine.group(), strangers: Arc::clone(&strangers) });
     let protocol = replica.kind().raft_name;
-    let handshake = Handshake { cluster: cluster.clone(), protocol, version, me, hooks, notes };
+    let handshake = Handshake { cluster: cluster.clone(), protocol, rules, me, hooks, notes };
     let links = Links::new(handshake, dial, timing, background.stop.clone());
     let config = config::openraft(&cluster, links.timers())
         .validate()

@@ -20,8 +20,6 @@ use crate::types::{Entry, LeaderId, LogId, TypeConfig};
 struct Nothing;
 
 impl StateMachine for Nothing {
-    const RULES: u32 = 1;
-
     fn check(_: &[u8]) -> Result<(), Malformed> {
         Ok(())
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use agora_proto::alarm::{Alarm, Kind};
-use agora_proto::message;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
@@ -57,7 +56,6 @@ impl Alarms {
     }
 
     /// Says whether the node has yet to find out if its group is foreign.
-    #[doc(hidden)]
     pub fn set_unjudged(&self, is_unjudged: bool) {
         self.is_unjudged.store(is_unjudged, Ordering::Relaxed);
     }
@@ -94,7 +92,7 @@ impl Alarms {
                 Some(Remedy::Manual(remedy)) => (format!("{detail}. {remedy}"), false),
                 None => (detail, false),
             };
-        message!(Alarm { kind: kind.into(), detail, is_automatic })
+        Alarm { kind: kind.into(), detail, is_automatic }
     }
 
     /// Why the alarm `Damaged` is raised, without the remedy.
@@ -132,7 +130,7 @@ impl Alarms {
     }
 
     /// Why it answers no queries. Without its directory it still does, because it may hold the last copy.
-    pub fn against_queries(&self) -> Option<String> {
+    pub(crate) fn against_queries(&self) -> Option<String> {
         self.first_except(&[Kind::NoRoom, Kind::Deleted])
             .map(|(kind, detail)| self.describe(kind, detail).detail)
     }

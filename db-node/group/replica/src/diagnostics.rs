@@ -9,7 +9,6 @@ const ERAS_MAX: usize = 16;
 
 /// One node's view. Members are given by their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Diagnostics {
     /// The latest since this node started, oldest first.
     pub eras: VecDeque<Era>,
@@ -19,7 +18,6 @@ pub struct Diagnostics {
 
 /// A broadcast epoch, or a Raft term that had a leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Era {
     /// The epoch's counter, or the term.
     pub number: u64,
@@ -36,7 +34,6 @@ pub struct Era {
 }
 
 impl Era {
-    #[doc(hidden)]
     pub fn new(number: u64, leader: usize) -> Era {
         Era { number, leader, ..Era::default() }
     }

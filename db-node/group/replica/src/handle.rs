@@ -159,8 +159,7 @@ pub struct GroupHandle {
 impl GroupHandle {
     /// Creates a handle over a driver's queues, whose capacities bound the waiting calls. `checksum`
     /// implements [`GroupHandle::checksum_at`], and runs on a blocking thread.
-    #[doc(hidden)]
-    pub fn over(
+    pub fn new(
         check: fn(&[u8]) -> Result<(), Malformed>,
         commands: mpsc::Sender<Command>,
         queries: mpsc::Sender<Query>,
@@ -198,32 +197,27 @@ impl GroupHandle {
         GroupHandle { clock, news, snapshot: Some(snapshot), diagnostics, ..self }
     }
 
-    #[doc(hidden)]
     pub fn with_resize(self, resize: Arc<dyn Resize>) -> Self {
         GroupHandle { resize: Some(resize), ..self }
     }
 
     /// Shares the alarms, the retention and the progress of a snapshot with the protocol.
-    #[doc(hidden)]
     pub fn with_controls(self, publisher: &Publisher) -> Self {
         let (retention, incoming) = (publisher.retention.clone(), publisher.snapshot.clone());
         GroupHandle { alarms: publisher.alarms().clone(), retention, incoming, ..self }
     }
 
     /// While the member receives or installs a snapshot, a count of bytes that grows as it advances.
-    #[doc(hidden)]
     pub fn snapshot_progress(&self) -> Option<u64> {
         self.incoming.bytes()
     }
 
-    #[doc(hidden)]
     pub fn retention(&self) -> &Retention {
         &self.retention
     }
 
     /// Has the member purge its WAL up to this position, in the background and as far as it has applied. It first waits
     /// up to `patience` for members that lack those entries, and would then need a snapshot.
-    #[doc(hidden)]
     pub fn purge_log(&self, upto: u64, patience: Duration) {
         self.retention.request_purge(upto, patience);
     }
@@ -239,7 +233,6 @@ impl GroupHandle {
     }
 
     /// Adds or removes a member, and retries transient failures for about ten seconds.
-    #[doc(hidden)]
     pub async fn change_members(&self, change: MembershipChange) -> Changed {
         match &self.resize {
             Some(resize) => resize.submit(change).await,
@@ -251,7 +244,6 @@ impl GroupHandle {
         GroupHandle { stores: Some(stores), ..self }
     }
 
-    #[doc(hidden)]
     pub fn stores(&self) -> Option<Arc<dyn Stores>> {
         self.stores.clone()
     }
@@ -270,7 +262,6 @@ impl GroupHandle {
         self.clock.clone()
     }
 
-    #[doc(hidden)]
     pub fn is_stopped(&self) -> bool {
         self.commands.is_closed()
     }
@@ -281,13 +272,11 @@ impl GroupHandle {
     }
 
     /// Follows what those tables say about the shop.
-    #[doc(hidden)]
     pub fn shop(&self) -> watch::Receiver<ShopView> {
         self.clock.shop.subscribe()
     }
 
     /// Follows what this node applies from now on.
-    #[doc(hidden)]
     pub fn news(&self) -> NewsFollower {
         self.news.follow()
     }
@@ -299,7 +288,6 @@ impl GroupHandle {
     }
 
     /// Replicates a control entry, which `check` refuses from clients.
-    #[doc(hidden)]
     pub fn execute_unchecked(&self, command: Bytes) -> Answer {
         if agora_sabotage::refuses_writes() {
             return Answer::failed(Failure::overloaded());
@@ -331,28 +319,24 @@ impl GroupHandle {
     }
 
     /// As [`GroupHandle::query`], whatever alarm is raised.
-    #[doc(hidden)]
     pub fn query_unchecked(&self, query: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
         let taken = self.queries.try_send(Query { query, answer });
         taken.map_or_else(refused, |()| Answer { answered, if_stopped: Failure::Unavailable })
     }
 
-    #[doc(hidden)]
     pub fn alarms(&self) -> &Alarms {
         &self.alarms
     }
 
     /// The latest published status, in which an alarm overrides the protocol's readiness.
-    #[doc(hidden)]
-    pub fn published_status(&self) -> GroupStatus {
+    pub fn status(&self) -> GroupStatus {
         let mut status = self.protocol_status();
         status.not_ready_because = self.alarms.against_commands().or(status.not_ready_because);
         status
     }
 
     /// The same without the alarms.
-    #[doc(hidden)]
     pub fn protocol_status(&self) -> GroupStatus {
         (self.status)()
     }
@@ -415,7 +399,7 @@ mod tests {
         };
         let (commands, queries) = (mpsc::channel(1).0, mpsc::channel(1).0);
         let status = Arc::new(GroupStatus::default);
-        let group = GroupHandle::over(|_| Ok(()), commands, queries, status, Arc::new(checksum));
+        let group = GroupHandle::new(|_| Ok(()), commands, queries, status, Arc::new(checksum));
         let mut asked = join_all((0..CHECKSUMS).map(|_| group.checksum()));
         assert_eq!((&mut asked).now_or_never(), None);
         assert_eq!(group.checksum().await, Err(Failure::overloaded()));

@@ -8,21 +8,17 @@ use agora_machine::{
 use agora_proto::shop;
 use bytes::Bytes;
 
-use crate::machine_version::MachineVersion;
-
 /// Builds a state machine from its records.
 type Load = fn(&mut dyn Iterator<Item = Record>, &History) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
 
-/// The version, command validator and constructor of a state machine type.
+/// The command validator and constructor of a state machine type.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineKind {
-    #[doc(hidden)]
-    pub version: MachineVersion,
-    #[doc(hidden)]
+    /// See [`StateMachine::RULES`].
+    pub rules: u32,
     pub check: fn(&[u8]) -> Result<(), Malformed>,
     pub(crate) load: Load,
     /// What a Raft member's handshake gives as its protocol.
-    #[doc(hidden)]
     pub raft_name: &'static str,
 }
 
@@ -31,11 +27,16 @@ impl MachineKind {
     #[must_use]
     pub fn of<M: StateMachine>() -> MachineKind {
         MachineKind {
-            version: MachineVersion { own: M::RULES, replays_from: M::REPLAYS_FROM },
+            rules: M::RULES,
             check: M::check,
             load: |records, history| Ok(Box::new(M::load_with(records, history)?)),
             raft_name: "raft",
         }
+    }
+
+    /// The WAL metadata without which the last release would not replay the log after a rollback.
+    pub fn rules_meta(self) -> (&'static str, Option<Vec<u8>>) {
+        ("rules", Some(self.rules.to_be_bytes().into()))
     }
 
     /// Names its Raft group in the handshake, so that the members refuse those of the cluster's other Raft group.
@@ -164,8 +165,6 @@ mod tests {
     struct Indexed(&'static str);
 
     impl StateMachine for Indexed {
-        const RULES: u32 = 1;
-
         fn check(_: &[u8]) -> Result<(), Malformed> {
             Ok(())
         }

@@ -12,7 +12,7 @@ use agora_storage::Directory;
 use crate::peer::PeerOptions;
 
 /// The maximum group size. Each further voter makes writes wait for more disks.
-pub const SEATS_MAX: usize = 9;
+pub(crate) const SEATS_MAX: usize = 9;
 /// A removal must leave this many voters, the fewest that tolerate a failure.
 pub const VOTERS_MIN: usize = 3;
 /// Bounded because every snapshot and status includes the membership.
@@ -67,7 +67,6 @@ pub struct RaftMember {
 
 /// A group's committed member list, under either protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Members {
     /// The group id, unique to each bootstrap. 0 if unknown.
     pub group: u64,
@@ -78,7 +77,6 @@ pub struct Members {
 }
 
 impl Members {
-    #[doc(hidden)]
     pub fn new(group: u64, since: u64, members: Vec<RaftMember>) -> Members {
         Members { group, since, members }
     }
@@ -87,11 +85,8 @@ impl Members {
 /// A request to add or remove a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipChange {
-    #[doc(hidden)]
     pub id: usize,
-    #[doc(hidden)]
     pub name: String,
-    #[doc(hidden)]
     pub action: Action,
 }
 
@@ -137,12 +132,10 @@ impl MembershipChange {
         Ok(MembershipChange { id, name, action })
     }
 
-    #[doc(hidden)]
     pub fn from_request(request: ChangeSeatRequest) -> Result<Self, String> {
         MembershipChange::parse(request.seat, request.name, &request.address, request.remove)
     }
 
-    #[doc(hidden)]
     pub fn to_request(&self) -> ChangeSeatRequest {
         let (address, remove) = match &self.action {
             Action::Add(address) => (Some(address), false),
@@ -155,7 +148,6 @@ impl MembershipChange {
 
 impl Changed {
     /// An overload becomes a transient failure, which a forwarding node retries.
-    #[doc(hidden)]
     pub fn into_reply(self) -> ChangeSeatReply {
         let (outcome, why) = match self {
             Changed::Done => (Outcome::Done, String::new()),
@@ -236,7 +228,6 @@ pub struct AnotherPlace {
 
 impl AnotherPlace {
     /// Checks `member` against the id that the group has recorded for this disk, if any.
-    #[doc(hidden)]
     pub fn check(directory: &str, known: Option<usize>, member: usize) -> Result<(), AnotherPlace> {
         match known {
             Some(known) if known != member => {

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use agora_proto::message;
 use agora_proto::news::Notice;
-use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::RecvError;
 
 /// How many batches a follower may fall behind.
 const BATCHES_MAX: usize = 256;
@@ -27,7 +27,7 @@ impl News {
             let mut subjects = subjects.to_vec();
             subjects.sort_unstable();
             subjects.dedup();
-            drop(self.0.send(message!(Notice { subjects }).into()));
+            drop(self.0.send(Notice { subjects, ..Default::default() }.into()));
         }
     }
 
@@ -63,7 +63,7 @@ impl NewsFollower {
 }
 
 fn about_all() -> Notice {
-    message!(Notice { is_about_all: true })
+    Notice { is_about_all: true, ..Default::default() }
 }
 
 #[cfg(test)]
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!([next(), next()], [Some(about_all()), None]);
         news.publish(&[]);
         news.publish(&[7, 3, 7]);
-        assert_eq!([next(), next()], [Some(message!(Notice { subjects: vec![3, 7] })), None]);
+        assert_eq!([next(), next()], [Some(Notice { subjects: vec![3, 7], ..Default::default() }), None]);
         (0..=BATCHES_MAX as u64).for_each(|subject| news.publish(&[subject]));
         assert_eq!(next(), Some(about_all()));
     }

@@ -12,7 +12,6 @@ use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 use bytes::Bytes;
 
 use crate::machine::{FrozenState, MachineKind};
-use crate::machine_version::{self, Unapplied};
 use crate::replica::{Replica, ReplicaError};
 
 /// Why a group can't be recovered or restored.
@@ -30,9 +29,6 @@ pub enum RecoveryError {
     /// The log is invalid, and its protocol has an error type for that.
     #[error(transparent)]
     Protocol(Box<dyn std::error::Error + Send + Sync>),
-    /// The log has commands that the previous state-machine version did not apply.
-    #[error(transparent)]
-    Unapplied(#[from] Unapplied),
     /// The log can't be read or written for another reason.
     #[error("the log can't be used: {0}")]
     Log(String),
@@ -43,10 +39,8 @@ pub struct Seed {
     state: Arc<dyn FrozenState>,
     kind: MachineKind,
     /// Where log time continues.
-    #[doc(hidden)]
     pub time: Timestamp,
     /// The slot or log index of the state. Never 0, or a later member would replay the log onto an empty state.
-    #[doc(hidden)]
     pub index: u64,
 }
 
@@ -59,7 +53,6 @@ impl Seed {
     }
 
     /// From a replica that has applied all of a survivor's log.
-    #[doc(hidden)]
     pub fn recovered(replica: Replica, index: u64, time: Timestamp) -> Result<Seed, ReplicaError> {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
@@ -68,18 +61,13 @@ impl Seed {
     }
 
     /// The id floor of a group that replaces one with the floor `previous`.
-    #[doc(hidden)]
     pub fn id_floor_after(previous: u64) -> u64 {
         let clock = (UNIX_EPOCH + ID_EPOCH).elapsed().unwrap_or_else(|behind| behind.duration()).as_micros();
         next_id_floor(previous, (clock % u128::from(CLOCK_MAX)) as u64)
     }
 
-    #[doc(hidden)]
     pub fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), ReplicaError> {
-        directory.log().write(LogBatch {
-            meta: vec![machine_version::meta(self.kind.version)],
-            ..LogBatch::default()
-        })?;
+        directory.log().write(LogBatch { meta: vec![self.kind.rules_meta()], ..LogBatch::default() })?;
         Replica::seed(self.kind, &directory.state(), &*self.state, position)
     }
 }

@@ -1,9 +1,13 @@
 //! Keeps a member's report in the log current. From these the group derives its cluster version, its
 //! deduplication budget and the date. A group in which nothing changes writes no reports.
+//!
+//! The version rises once all members accept it. A member that is lost for good would hold it back for ever, so up to
+//! the version of the last release, which every build that can join implements, a majority reports for the absent.
 
 use std::time::Duration;
 
 use agora_machine::{ClusterState, report_command};
+use agora_proto::limits::RELEASED_CLUSTER_VERSION;
 use agora_proto::system::Report;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +25,9 @@ const FRESH: Duration = Duration::from_secs(1);
 /// A clock offset that has moved less is not reported again.
 const OFFSET_STEP_MS: u64 = 500;
 
+/// Members that start together get this long to report for themselves.
+const ABSENT_AFTER: Duration = Duration::from_secs(2);
+
 /// The fixed fields of a member's report.
 #[derive(Clone, Copy, Debug)]
 pub struct Reporter {
@@ -33,14 +40,9 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Runs until the member stops.
-    pub async fn run(self, group: GroupHandle) {
-        self.run_with_disk_budget(group, watch::channel(self.dedup_budget_bytes).1).await;
-    }
-
-    /// The same, with the budget to report once history is on disk. 0 means that the disk is nearly full.
-    pub async fn run_with_disk_budget(self, group: GroupHandle, disk_budget: watch::Receiver<u64>) {
-        let (clock, mut version) = (group.clock(), 0);
+    /// Runs until the member stops. `disk_budget` is reported once history is on disk, and is 0 while that is nearly full.
+    pub async fn run(self, group: GroupHandle, disk_budget: watch::Receiver<u64>) {
+        let (clock, mut version, mut held_since) = (group.clock(), 0, None);
         while let Some(system) = clock.system().filter(|_| !group.is_stopped()) {
             if std::mem::replace(&mut version, system.cluster.version) != version {
                 tracing::info!(version, "cluster version in force");
@@ -54,6 +56,18 @@ impl Reporter {
                 sleep(POLL).await;
                 continue;
             };
+            let absent = for_the_absent(&report, &system.cluster);
+            held_since = held_since.or(Some(began)).filter(|_| !absent.is_empty());
+            if held_since.is_some_and(|since| since.elapsed() >= ABSENT_AFTER) {
+                for report in absent {
+                    tracing::info!(
+                        member = report.member,
+                        "raising the cluster version without an absent member"
+                    );
+                    // The next round repeats it if need be.
+                    let _ = timeout(FRESH, group.execute_unchecked(report_command(report))).await;
+                }
+            }
             let is_due = !was_synchronized || !is_on_record(&report, &system.cluster);
             if is_due && timeout(FRESH, replicate(&group, report)).await == Ok(true) {
                 clock.synchronize();
@@ -87,6 +101,28 @@ impl Reporter {
     }
 }
 
+/// The reports that take the group to the version of the last release, once a majority with this member accepts it.
+/// They leave the clock offset and the budget where they are, and a member that returns replaces its own.
+fn for_the_absent(own: &Report, cluster: &ClusterState) -> Vec<Report> {
+    let accepts = |member: &u64| {
+        cluster.report_of(*member).is_some_and(|it| it.max_version >= RELEASED_CLUSTER_VERSION)
+    };
+    let absent: Vec<u64> = cluster.members.keys().copied().filter(|member| !accepts(member)).collect();
+    let has_majority =
+        own.max_version >= RELEASED_CLUSTER_VERSION && 2 * absent.len() < cluster.members.len();
+    if cluster.version >= RELEASED_CLUSTER_VERSION || !has_majority {
+        return Vec::new();
+    }
+    let report = |member| Report {
+        member,
+        max_version: RELEASED_CLUSTER_VERSION,
+        clock_offset_ms: cluster.clock_offset_ms,
+        dedup_budget_bytes: cluster.dedup_budget_bytes,
+        ..own.clone()
+    };
+    absent.into_iter().map(report).collect()
+}
+
 fn is_on_record(report: &Report, cluster: &ClusterState) -> bool {
     let own = cluster.report_of(report.member);
     report.members_since <= cluster.members_since
@@ -109,4 +145,43 @@ async fn replicate(group: &GroupHandle, report: Report) -> bool {
         sleep(POLL).await;
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use agora_machine::{System, Timestamp};
+
+    use super::*;
+
+    /// The version in force once the first member has reported for the absent. 0 stands for one that never reported.
+    fn version_reached(accepted: &[u32]) -> u32 {
+        let members = Vec::from_iter(0..accepted.len() as u64);
+        let report = |member: u64| Report {
+            member,
+            max_version: accepted[member as usize],
+            members: members.clone(),
+            members_since: 1,
+            ..Report::default()
+        };
+        let mut system = System::default();
+        let apply = |system: &mut System, report| system.apply(Timestamp(1), &report_command(report), || 0);
+        for report in members.iter().copied().map(report).filter(|report| report.max_version > 0) {
+            apply(&mut system, report);
+        }
+        for report in for_the_absent(&report(0), system.cluster()) {
+            apply(&mut system, report);
+        }
+        assert!(for_the_absent(&report(0), system.cluster()).is_empty(), "nothing is repeated");
+        system.cluster().version
+    }
+
+    #[test]
+    fn only_a_majority_reaches_the_released_version_without_the_others() {
+        const NEW: u32 = RELEASED_CLUSTER_VERSION;
+        assert_eq!(version_reached(&[NEW, NEW, 4]), NEW);
+        assert_eq!(version_reached(&[NEW, 0, NEW, 8, NEW]), NEW);
+        assert_eq!(version_reached(&[NEW, 4, 4]), 4);
+        assert_eq!(version_reached(&[NEW, NEW, 4, 4]), 4);
+        assert_eq!(version_reached(&[4, NEW, NEW]), 4, "a member that is held back speaks for nobody");
+    }
 }

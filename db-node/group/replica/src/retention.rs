@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::peer::Heard;
 
 /// The broadcast holds its log in RAM, and sled caches that of Raft, so even a huge snapshot justifies no more.
-pub const RETAINED_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const RETAINED_BYTES_MAX: u64 = 256 << 20;
 /// A requested purge waits at least this long for a peer that is connected.
 const CONNECTED_PATIENCE: Duration = Duration::from_secs(10);
 

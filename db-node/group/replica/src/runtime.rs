@@ -39,7 +39,6 @@ pub fn scaled<T>(real: T, small: T) -> T {
 }
 
 /// `tokio::select!`. In a simulation it polls the branches in order, because no seed decides tokio's random order.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! deterministic_select {
     ($($branches:tt)*) => {

@@ -3,7 +3,7 @@
 use agora_broadcast::{Body, Delivery, describe};
 use agora_group_replica::peer::Payload;
 use agora_proto::broadcast as pb;
-use agora_recorder::{Class, Label, label};
+use agora_runtime::recorder::{Class, Label, label};
 use bytes::Bytes;
 use prost::Message;
 

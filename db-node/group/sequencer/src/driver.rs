@@ -336,7 +336,7 @@ impl Driver {
                     self.write(true).await;
                 }
                 Output::Deliver(delivery) => {
-                    agora_recorder::local(Duration::ZERO, || describe::commit(&delivery));
+                    agora_runtime::recorder::local(Duration::ZERO, || describe::commit(&delivery));
                     self.sinks.tracker.delivered(&delivery);
                     let responders = self.pending.delivered(&delivery);
                     let left = match &self.sinks.inline {

@@ -47,7 +47,7 @@ impl Harness {
         let handshake = Handshake {
             cluster: "test".into(),
             protocol: "broadcast",
-            version: 1,
+            rules: 1,
             me: NodeId::new(1, 2),
             hooks,
             notes: Default::default(),

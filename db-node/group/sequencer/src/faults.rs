@@ -21,7 +21,7 @@ pub struct LinkFaults {
 
 impl LinkFaults {
     /// Whether all faults are disabled.
-    pub fn are_none(&self) -> bool {
+    pub(crate) fn are_none(&self) -> bool {
         self.loss <= 0.0 && self.duplication <= 0.0 && self.delay_max.is_zero()
     }
 }

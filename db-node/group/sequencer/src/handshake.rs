@@ -57,7 +57,6 @@ impl Members {
         let view = self.view.get();
         let highest = view.ids().into_iter().fold(highest, MemberId::max);
         let problem = match (view.is_candidate(peer, name), view.ids().contains(&peer)) {
-            (true, _) if !extension.resizable => "it runs an older release",
             (true, _) => return Ok(highest),
             (false, true) if view.name(peer) == Some(name) => return Ok(highest),
             (false, true) => "the cluster files differ",
@@ -75,6 +74,7 @@ impl Hooks for Members {
         let address_book = Some(to_pb(&moved));
         let handshake =
             pb::Handshake { name: self.own_name(), moves: self.address_book.own_moves(), address_book };
+        // The last release adds no member that lacks `resizable`.
         let extension = pb::HandshakeExtension { resizable: true, view: encoding::view_to(&self.view.get()) };
         [handshake.encode_to_vec(), extension.encode_to_vec()].concat().into()
     }
@@ -168,12 +168,5 @@ mod tests {
                     .contains("is not member")
             );
         }
-    }
-
-    #[test]
-    fn a_release_without_the_extension_is_a_peer_in_both_directions() {
-        let old = pb::Handshake { name: "one".into(), moves: 0, address_book: Some(to_pb(&[])) };
-        assert_eq!(member(1, 0).admit(NodeId::new(0, 7), old.encode_to_vec().into()), Ok(()));
-        assert_eq!(pb::Handshake::decode(member(0, 0).extension()), Ok(old));
     }
 }

@@ -56,16 +56,9 @@ mod status_report;
 #[path = "../../tests/support/mod.rs"]
 mod support;
 mod wire;
-
-/// For Agora's own crates. This is no API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::faults::LinkFaults;
-    #[cfg(fuzzing)]
-    pub use crate::fuzz::fuzz_broadcast;
-    pub use crate::records::BadRecord;
-    pub use crate::recovery::{bootstrap, recover};
-    pub use crate::restore::RestoreError;
-    pub use crate::running::Running;
-    pub use crate::start::{BroadcastSettings, StartError, start};
-}
+pub use faults::LinkFaults;
+#[cfg(fuzzing)]
+pub use fuzz::fuzz_broadcast;
+pub use recovery::{bootstrap, recover};
+pub use running::Running;
+pub use start::{BroadcastSettings, StartError, start};

@@ -80,7 +80,7 @@ mod tests {
         apply(state);
         let (commands, mut proposed) = mpsc::channel(10);
         let (queries, status) = (mpsc::channel(1).0, Arc::new(GroupStatus::default));
-        let group = GroupHandle::over(kind.check, commands, queries, status, Arc::new(|_| (0, 0)));
+        let group = GroupHandle::new(kind.check, commands, queries, status, Arc::new(|_| (0, 0)));
         let stop = CancellationToken::new();
         let start = |me| tokio::spawn(run(replica.clone(), group.clone(), me, stop.clone()));
         let members: Vec<_> = (0..members).map(start).collect();

@@ -83,7 +83,7 @@ impl Outbox {
         // A multicast lists this member too.
         let Some((peer, injector)) = self.peers.get_mut(member).filter(|_| member != self.me) else { return };
         let lose = || peer.links.dropped(member, Payload::Message(frame), "simulated loss");
-        if agora_recorder::loss::takes(|| matches!(message.body, Body::Sequence { .. })) {
+        if agora_runtime::recorder::loss::takes(|| matches!(message.body, Body::Sequence { .. })) {
             return lose();
         }
         if !injector.is_active() {

@@ -2,7 +2,6 @@
 
 use agora_broadcast::{Base, Config, DiskId, Durable, Entry, Epoch, Incarnation, MemberList, Slot};
 use agora_group_replica::machine::MachineKind;
-use agora_group_replica::machine_version::{self, Unapplied};
 use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
 use agora_machine::Timestamp;
 use agora_storage::{Directory, LogBatch};
@@ -42,10 +41,6 @@ pub fn recover(
         entry.sequence.slot == durable.applied && entry.sequence.epoch != durable.applied_epoch
     };
     let entries = if durable.entries.iter().any(disagrees) { &[] } else { &durable.entries[..] };
-    let is_unapplied = |entry: &Entry| entry.sequence.slot > durable.applied && !entry.bodies.is_empty();
-    if machine_version::is_incompatible(kind.version, &log) && entries.iter().any(is_unapplied) {
-        return Err(Unapplied { directory: survivor.path().display().to_string() }.into());
-    }
     for entry in entries {
         (slot, time_ms) = (entry.sequence.slot, entry.sequence.time_ms);
         if slot > durable.applied {

@@ -126,8 +126,7 @@ impl Resizer {
 
     /// A connected sequencer, if this member is none. It keeps the `last` one, whose turn may be near.
     fn delegate(&self, last: Option<usize>) -> Option<usize> {
-        let Some(Protocol::Broadcast { roster, outside_because: Some(_), .. }) =
-            self.group.published_status().protocol
+        let Some(Protocol::Broadcast { roster, outside_because: Some(_), .. }) = self.group.status().protocol
         else {
             return None;
         };
@@ -161,7 +160,7 @@ impl Resizer {
         let attempt = async {
             let _guard = self.attempt.lock().await;
             match self.judge(change).await {
-                Ok(request) => self.hand_over(request).await,
+                Ok(request) => self.transfer_leadership(request).await,
                 Err(decided) => decided,
             }
         };
@@ -175,7 +174,7 @@ impl Resizer {
         let Members { since, members, .. } = self.members().unwrap_or_default();
         let judged_by = Slot(since.saturating_sub(1));
         // Until its slot is applied, the name of a new member may be missing.
-        if self.group.published_status().applied < judged_by.0 {
+        if self.group.status().applied < judged_by.0 {
             return Err(Changed::NotNow(ResizeRefused::InProgress.to_string()));
         }
         let (id, name) = (change.id, &change.name);
@@ -225,7 +224,7 @@ impl Resizer {
         })
     }
 
-    async fn hand_over(&self, request: Request) -> Changed {
+    async fn transfer_leadership(&self, request: Request) -> Changed {
         let (answer, answered) = oneshot::channel();
         // If the driver has exited, `answer` is dropped.
         let _ = self.events.send(Event::Resize { request, answer }).await;

@@ -1,9 +1,8 @@
 //! Restores the protocol's durable state from the WAL at startup.
 
 use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
-use agora_group_replica::machine_version::{self, MachineVersion};
-use agora_storage::internal::REMEDIES;
-use agora_storage::{Log, LogBatch, StorageError};
+use agora_group_replica::machine::MachineKind;
+use agora_storage::{Log, LogBatch, REMEDIES, StorageError};
 
 use crate::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
 use crate::records::{self, BadRecord};
@@ -28,9 +27,6 @@ pub enum RestoreError {
     /// The records contradict each other.
     #[error("the log is inconsistent: {0}")]
     Broken(#[from] BrokenLog),
-    /// The log has commands that the previous state-machine version did not apply.
-    #[error("it has entries that the previous version did not apply")]
-    Unapplied,
     /// A required record is missing.
     #[error("the log has no {0}, although this node was started before; its disk has lost data")]
     Missing(&'static str),
@@ -50,11 +46,11 @@ impl RestoreError {
     }
 }
 
-/// Loads the durable state and persists a new incarnation. If the [`machine_version`] has changed, it also
-/// purges the applied entries. Member ids are below `members`, and `applied` is the replica's position. Blocks.
+/// Loads the durable state and persists a new incarnation.
+/// Member ids are below `members`, and `applied` is the replica's position. Blocks.
 pub(crate) fn restore(
     log: &Log,
-    version: MachineVersion,
+    kind: MachineKind,
     disk: DiskId,
     members: u16,
     applied: Option<(Slot, Epoch)>,
@@ -70,30 +66,14 @@ pub(crate) fn restore(
             (PROMISED, Some(records::promised(durable.promised))),
             (ACCEPTED, Some(accepted)),
             (BASE, Some(records::base(&durable.base))),
-            machine_version::meta(version),
+            kind.rules_meta(),
         ];
         log.write(LogBatch { meta, ..LogBatch::default() })?;
         log.sync()?;
         return Ok(durable);
     }
-    let mut durable = read_all(log, disk, incarnation, members, applied)?;
-    let mut batch = LogBatch { meta: vec![raised, machine_version::meta(version)], ..LogBatch::default() };
-    if machine_version::is_incompatible(version, log) {
-        let before = durable.base.slot;
-        durable.purge_applied(members);
-        if durable.entries.iter().any(|entry| !entry.bodies.is_empty()) {
-            return Err(RestoreError::Unapplied);
-        }
-        let base = &durable.base;
-        batch.meta.push((BASE, Some(records::base(base))));
-        batch.purge_upto = Some(base.slot.0).filter(|upto| *upto > before.0);
-        tracing::info!(
-            version = version.own,
-            first = base.slot.0 + 1,
-            "the state-machine version changed since the last start"
-        );
-    }
-    log.write(batch)?;
+    let durable = read_all(log, disk, incarnation, members, applied)?;
+    log.write(LogBatch { meta: vec![raised, kind.rules_meta()], ..LogBatch::default() })?;
     log.sync()?;
     Ok(durable)
 }
@@ -221,61 +201,32 @@ mod tests {
         log.write(LogBatch { append: entries.map(entry).collect(), ..LogBatch::default() }).unwrap();
     }
 
-    fn only(own: u32) -> MachineVersion {
-        MachineVersion { own, replays_from: own }
+    fn kind() -> MachineKind {
+        MachineKind::of::<crate::support::Counters>()
     }
 
     #[test]
     fn the_first_start_is_empty_and_each_restart_increments_the_incarnation() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
-        let first = restore(&log, only(1), DISK, 3, None).unwrap();
+        let first = restore(&log, kind(), DISK, 3, None).unwrap();
         assert_eq!(first, Durable::empty(DISK, Incarnation(1)));
         log.write(bootstrap_writes()).unwrap();
         append(&log, 1..=5);
-        let second = restore(&log, only(1), DISK, 3, applied(2)).unwrap();
+        let second = restore(&log, kind(), DISK, 3, applied(2)).unwrap();
         assert_eq!((second.incarnation, second.applied), (Incarnation(2), Slot(2)));
         assert_eq!(second.entries.len(), 5);
-        assert_eq!(restore(&log, only(1), DISK, 3, applied(2)).unwrap().incarnation, Incarnation(3));
-    }
-
-    #[test]
-    fn a_new_machine_version_purges_the_applied_entries() {
-        let root = tempfile::tempdir().unwrap();
-        let log = log(&root);
-        restore(&log, only(1), DISK, 3, None).unwrap();
-        log.write(bootstrap_writes()).unwrap();
-        append(&log, 1..=5);
-        let slots = |found: &Durable| found.entries.iter().map(|e| e.sequence.slot.0).collect::<Vec<_>>();
-        let same = restore(&log, only(1), DISK, 3, applied(3)).unwrap();
-        assert_eq!((same.base.slot, slots(&same)), (Slot(0), vec![1, 2, 3, 4, 5]));
-        let other = Some((Slot(3), Epoch { counter: 2, coordinator: MemberId(1) }));
-        let unlike = read_all(&log, DISK, Incarnation(1), 3, other).map(|mut found| {
-            found.purge_applied(3);
-            found.entries.len()
-        });
-        assert_eq!(unlike.unwrap(), 5, "the state diverges from the log");
-        assert!(matches!(restore(&log, only(2), DISK, 3, applied(3)), Err(RestoreError::Unapplied)));
-        assert_eq!(
-            restore(&log, only(1), DISK, 3, applied(3)).unwrap(),
-            Durable { incarnation: Incarnation(3), ..same }
-        );
-        for _ in 0..2 {
-            let found = restore(&log, only(2), DISK, 3, applied(5)).unwrap();
-            assert_eq!((found.base.slot, found.base.time_ms, slots(&found)), (Slot(5), 5, vec![]));
-            assert_eq!(found.base.sequenced, BTreeMap::from([((MemberId(0), Incarnation(1)), 5)]));
-        }
-        assert_eq!((log.first(), log.purged()), (None, Some(5)));
+        assert_eq!(restore(&log, kind(), DISK, 3, applied(2)).unwrap().incarnation, Incarnation(3));
     }
 
     #[test]
     fn an_incomplete_or_corrupt_log_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);
-        restore(&log, only(1), DISK, 3, None).unwrap();
+        restore(&log, kind(), DISK, 3, None).unwrap();
         log.write(bootstrap_writes()).unwrap();
         assert!(
-            matches!(restore(&log, only(1), DISK, 2, None), Err(RestoreError::Broken(_))),
+            matches!(restore(&log, kind(), DISK, 2, None), Err(RestoreError::Broken(_))),
             "the roster has an unknown member"
         );
         append(&log, 1..=3);
@@ -288,13 +239,13 @@ mod tests {
         };
         log.write(purge).unwrap();
         assert!(matches!(
-            restore(&log, only(1), DISK, 3, applied(1)),
+            restore(&log, kind(), DISK, 3, applied(1)),
             Err(RestoreError::StateBehindLog { applied: 1, base: 2 })
         ));
-        assert_eq!(restore(&log, only(1), DISK, 3, applied(2)).unwrap().entries.len(), 1);
+        assert_eq!(restore(&log, kind(), DISK, 3, applied(2)).unwrap().entries.len(), 1);
         log.write(LogBatch { append: vec![(4, vec![1, 2, 3])], ..LogBatch::default() }).unwrap();
-        assert!(matches!(restore(&log, only(1), DISK, 3, applied(2)), Err(RestoreError::Record { .. })));
+        assert!(matches!(restore(&log, kind(), DISK, 3, applied(2)), Err(RestoreError::Record { .. })));
         log.write(LogBatch { meta: vec![(ACCEPTED, None)], ..LogBatch::default() }).unwrap();
-        assert!(matches!(restore(&log, only(1), DISK, 3, applied(2)), Err(RestoreError::Missing(ACCEPTED))));
+        assert!(matches!(restore(&log, kind(), DISK, 3, applied(2)), Err(RestoreError::Missing(ACCEPTED))));
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use agora_broadcast::{Bounds, Config, DiskId, Member, MemberId, Slot};
 use agora_group_replica::handle::GroupHandle;
 use agora_group_replica::machine::MachineKind;
-use agora_group_replica::machine_version::{self, Unapplied};
 use agora_group_replica::membership::{AnotherPlace, MemberOptions, Peers, bootstrap_delay};
 use agora_group_replica::peer::{Handshake, Lineage, Links, NodeId, Notes, Pacing, PeerService, Tcp};
 use agora_group_replica::replica::{Replica, ReplicaError};
@@ -19,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::address_book::{AddressBook, Location};
 use crate::applied::Applied;
-use crate::applier::ApplyLock;
+use crate::applier::{self, ApplyLock};
 use crate::donor::Donor;
 use crate::driver::{Clock, Driver, Inputs, Sinks};
 use crate::fatal::Fatal;
@@ -34,10 +33,10 @@ use crate::outbox::Outbox;
 use crate::pending::Pending;
 use crate::persist::Wal;
 use crate::resizer::Resizer;
-use crate::restore::RestoreError;
+use crate::restore::{self, RestoreError};
 use crate::running::Running;
 use crate::status_report::StatusReport;
-use crate::{applier, maintenance, position, reader, restore, state_sync};
+use crate::{maintenance, position, reader, state_sync};
 
 /// Capacity of the driver's event queue. A full queue applies backpressure to peers.
 const EVENTS: usize = 1024;
@@ -78,9 +77,6 @@ pub enum StartError {
     /// This node's disk belongs to another member id.
     #[error(transparent)]
     Place(#[from] AnotherPlace),
-    /// The log has commands that the previous state-machine version did not apply.
-    #[error(transparent)]
-    Unapplied(#[from] Unapplied),
     /// A thread could not be spawned.
     #[error("can't start a thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -106,16 +102,11 @@ pub fn start(
     let log = options.directory.log();
     let sink = Sink::new(options.directory.scratch().map_err(|error| state_failed(error.into()))?);
     let replica = Replica::open(kind, options.directory.state()).map_err(state_failed)?;
-    if machine_version::is_incompatible(kind.version, &log) {
-        // The applied entries are about to be purged.
-        replica.sync().map_err(state_failed)?;
-    }
     let position = replica.position();
     let slot = position::slot(position.as_deref());
     let disk = DiskId(options.directory.disk().as_u128());
     let applied = position.as_deref().and_then(position::read);
-    let durable = restore::restore(&log, kind.version, disk, members, applied).map_err(|why| match why {
-        RestoreError::Unapplied => Unapplied { directory: path.clone() }.into(),
+    let durable = restore::restore(&log, kind, disk, members, applied).map_err(|why| match why {
         RestoreError::Broken(_) | RestoreError::Missing(_) | RestoreError::StateBehindLog { .. } => {
             replica.note_damage(&why.to_string());
             log_failed(why)
@@ -152,7 +143,7 @@ pub fn start(
     let handshake = Handshake {
         cluster: options.cluster,
         protocol: "broadcast",
-        version: kind.version.own,
+        rules: kind.rules,
         me: NodeId::new(own_id, disk.0),
         hooks: Box::new(hooks),
         notes,

@@ -102,7 +102,7 @@ fn leadership_transfer_fails_no_command_and_hardly_delays_any() {
             let transfer = async {
                 sleep(SHORT_WAIT).await;
                 let (handle, running) = world.members.borrow_mut()[leader].running.take().unwrap();
-                running.hand_over().await;
+                running.transfer_leadership().await;
                 world.members.borrow_mut()[leader].running = Some((handle, running));
             };
             let (longest, ()) = futures::join!(writers, transfer);
@@ -134,7 +134,7 @@ fn the_group_recovers_from_a_failed_leadership_transfer() {
         let followers = [1, 2].map(|behind| (leader + behind) % 3);
         followers.into_iter().for_each(|at| world.network.mute(at));
         let (handle, running) = world.members.borrow_mut()[leader].running.take().unwrap();
-        running.hand_over().await;
+        running.transfer_leadership().await;
         world.members.borrow_mut()[leader].running = Some((handle, running));
         write_within(&world, leader, Duration::from_secs(4)).await;
     });

@@ -53,7 +53,7 @@ impl Stream {
             .await
             .unwrap();
         let mut stream = Stream { requests, replies };
-        let (cluster, rules) = ("simulated".into(), <Counters>::RULES);
+        let (cluster, rules) = ("simulated".into(), Counters::RULES);
         let hello =
             Hello { cluster, protocol: "raft".into(), from, to: to as u64, rules, ..Hello::default() };
         let Body::HelloReply(welcome) = stream.exchange(Body::Hello(hello)).await else {

@@ -3,10 +3,10 @@
 use agora_machine::{CLUSTER_VERSION, report_command};
 use agora_product::ProductDb;
 use agora_proto::common::Idempotency;
-use agora_proto::product::{
+use agora_proto::system::Report;
+use agora_proto::v1::product::{
     Command, Condition, Query, RegisterItem, Response, Search, command, query, response,
 };
-use agora_proto::system::Report;
 use bytes::Bytes;
 use prost::Message;
 

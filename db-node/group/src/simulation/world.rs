@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_group_raft::internal::{Loaded, LogStore, Running, start_loaded};
+use agora_group_raft::{Loaded, LogStore, Running, start_loaded};
 use agora_group_replica::membership::{Action, Changed, MembershipChange, Peers};
 use agora_net::HostPort;
 use rand::Rng;

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use agora_broadcast::Bounds;
-use agora_group::broadcast::{self, BroadcastOptions, LinkFaults, Running};
-use agora_group::{Failure, GroupHandle, MachineKind, PeerOptions, Timing};
-use agora_process::FreePorts;
+use agora_group::{
+    Failure, GroupHandle, LinkFaults, MachineKind, MemberOptions, PeerOptions, Replication, Running, Timing,
+};
+use agora_runtime::FreePorts;
 use agora_storage::{Directory, Identity};
 use bytes::Bytes;
 use tempfile::TempDir;
@@ -161,20 +162,23 @@ impl Group {
             members[relay.to].1 = relay.address;
         }
         let listed = members.into_iter().enumerate().filter(|(id, _)| !self.unlisted.contains(id));
-        let (ids, members): (Vec<_>, _) = listed.unzip();
-        let options = BroadcastOptions {
+        let members = listed.map(|(id, (name, address))| (id, (name, address.into()))).collect();
+        let options = MemberOptions {
             // A unique name, because another test's members may still be dialing these ports.
             cluster: self.root.path().display().to_string(),
-            me: ids.binary_search(&me).unwrap(),
+            me,
             members,
-            moves: self.moves.clone(),
             directory: open(directory, &self.identity(me)).await,
             calls_max: 10_000,
+            peers: PeerOptions { timing: self.timing, ..PeerOptions::default() },
+        };
+        let settings = agora_group::BroadcastSettings {
+            moves: self.moves.clone(),
             faults: self.faults.clone(),
             bounds: self.bounds.clone(),
         };
-        let peers = PeerOptions { timing: self.timing, ..PeerOptions::default() };
-        let (handle, service, running) = broadcast::start_with_ids(self.kind, options, &ids, peers).unwrap();
+        let (handle, service, running) =
+            Replication::Broadcast(settings).start(self.kind, options).await.unwrap();
         let mut routes = Routes::builder();
         service.add_to(&mut routes);
         let close = CancellationToken::new();
@@ -205,7 +209,7 @@ impl Group {
             }
             directories.push(open(self.directory(*id), &self.identity(*id)).await);
         }
-        broadcast::recover_with_ids(self.kind, &source, ids, &directories).unwrap();
+        agora_group_sequencer::recover(self.kind, &source, ids, &directories).unwrap();
     }
 
     /// Whether the WAL of a stopped member has a value under this key.

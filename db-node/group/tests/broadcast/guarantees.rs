@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use agora_broadcast::Bounds;
-use agora_group::broadcast::LinkFaults;
-use agora_group::{Failure, GroupStatus, Protocol, Timing};
+use agora_group::{Failure, GroupStatus, LinkFaults, Protocol, Timing};
 use bytes::Bytes;
 
 use super::group::{Group, add_once, query, value};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use agora_broadcast::Bounds;
-use agora_group::broadcast::LinkFaults;
-use agora_group::{GroupStatus, Protocol};
+use agora_group::{GroupStatus, LinkFaults, Protocol};
 use agora_proto::alarm::Kind;
 
 use super::group::Group;

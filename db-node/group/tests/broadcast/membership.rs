@@ -3,29 +3,27 @@
 use std::time::{Duration, Instant};
 
 use agora_broadcast::Bounds;
-use agora_group::broadcast::LinkFaults;
-use agora_group::raft::{Changed, SeatChange};
-use agora_group::{Failure, GroupStatus, Protocol};
+use agora_group::{Action, Changed, Failure, GroupStatus, LinkFaults, MembershipChange, Protocol};
 use tokio::time::sleep;
 
 use super::group::Group;
 use crate::support::{TIMEOUT, add};
 
-fn addition(group: &Group, seat: usize) -> SeatChange {
+fn addition(group: &Group, seat: usize) -> MembershipChange {
     let (name, address) = group.members[seat].clone();
-    SeatChange::Add { seat, name, address }
+    MembershipChange { id: seat, name, action: Action::Add(address.into()) }
 }
 
-fn removal(group: &Group, seat: usize) -> SeatChange {
+fn removal(group: &Group, seat: usize) -> MembershipChange {
     let (name, address) = group.members[seat].clone();
-    SeatChange::Remove { seat, name, address: Some(address) }
+    MembershipChange { id: seat, name, action: Action::Remove(Some(address.into())) }
 }
 
 /// Repeats a request until it is decided.
-async fn request(group: &Group, at: usize, change: SeatChange) -> Changed {
+async fn request(group: &Group, at: usize, change: MembershipChange) -> Changed {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match group.handle(at).resize(change.clone()).await {
+        match group.handle(at).change_members(change.clone()).await {
             Changed::NotNow(why) => assert!(Instant::now() < deadline, "{why}"),
             decided => return decided,
         }
@@ -34,7 +32,7 @@ async fn request(group: &Group, at: usize, change: SeatChange) -> Changed {
 }
 
 /// Repeats a request until it is done. A stall of the machine may look like a lost quorum.
-async fn complete(group: &Group, at: usize, change: SeatChange) {
+async fn complete(group: &Group, at: usize, change: MembershipChange) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         match request(group, at, change.clone()).await {
@@ -211,9 +209,12 @@ async fn invalid_requests_change_nothing() {
     let mut group = Group::start(3).await;
     let new = group.start_new().await;
     let (name, address) = group.members[new].clone();
-    let far = SeatChange::Add { seat: 64, name: name.clone(), address };
+    let far = MembershipChange { id: 64, name: name.clone(), action: Action::Add(address.into()) };
     assert_refused(request(&group, 0, far).await, "ids are below 64");
-    assert_refused(request(&group, 1, SeatChange::Add { seat: 2, name, address }).await, "id 2 belongs to");
+    assert_refused(
+        request(&group, 1, MembershipChange { id: 2, name, action: Action::Add(address.into()) }).await,
+        "id 2 belongs to",
+    );
     assert_eq!(request(&group, 2, removal(&group, new)).await, Changed::Done);
     assert_eq!(group.handle(0).members().since, 1);
 }

@@ -6,4 +6,3 @@ mod lost_disk;
 mod membership;
 mod moved;
 mod slow_link;
-mod versions;

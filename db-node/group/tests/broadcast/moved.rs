@@ -12,7 +12,10 @@ use crate::support::TIMEOUT;
 /// A member's address and move count in this status.
 fn location(status: &GroupStatus, member: usize) -> Option<(SocketAddr, u32)> {
     let Some(Protocol::Broadcast { moved, .. }) = &status.protocol else { return None };
-    moved.iter().find(|moved| moved.member == member).map(|moved| (moved.address, moved.moves))
+    moved
+        .iter()
+        .find(|moved| moved.member == member)
+        .map(|moved| (moved.address.to_string().parse().unwrap(), moved.moves))
 }
 
 /// Waits until a member serves as a voter.

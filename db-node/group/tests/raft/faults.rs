@@ -135,7 +135,7 @@ async fn leadership_is_transferred_under_load_without_stale_reads() {
     for _ in 0..3 {
         let leader = group.leader().await;
         eventually("another leader", async || {
-            group.running[leader].as_ref().unwrap().running.hand_over().await;
+            group.running[leader].as_ref().unwrap().running.transfer_leadership().await;
             (group.leader().await != leader).then_some(())
         })
         .await;

@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use agora_group::raft::{Changed, RaftOptions, Roster, Running, SeatChange, start};
-use agora_group::{Failure, GroupHandle, MachineKind, Protocol};
-use agora_process::FreePorts;
+use agora_group::{
+    Action, Changed, Failure, GroupHandle, MachineKind, MemberOptions, MembershipChange, Protocol, Roster,
+};
+use agora_group_raft::Running;
+use agora_runtime::FreePorts;
 use agora_storage::{Directory, Identity, StorageError};
 use bytes::Bytes;
 use tokio::net::TcpListener;
@@ -118,18 +120,18 @@ impl Group {
 
     pub async fn ask_to_add(&self, via: usize, id: usize) -> Changed {
         let (name, address) = self.members[id].clone();
-        self.ask(via, SeatChange::Add { seat: id, name, address }).await
+        self.ask(via, MembershipChange { id, name, action: Action::Add(address.into()) }).await
     }
 
     pub async fn ask_to_remove(&self, via: usize, id: usize) -> Changed {
         let name = self.members[id].0.clone();
-        self.ask(via, SeatChange::Remove { seat: id, name, address: None }).await
+        self.ask(via, MembershipChange { id, name, action: Action::Remove(None) }).await
     }
 
     /// Requests a membership change through member `via`.
-    pub async fn ask(&self, via: usize, change: SeatChange) -> Changed {
+    pub async fn ask(&self, via: usize, change: MembershipChange) -> Changed {
         let roster: Roster = self.running[via].as_ref().unwrap().running.roster();
-        roster.change(change).await
+        roster.submit(change).await
     }
 
     pub fn address(&self, member: usize) -> SocketAddr {
@@ -155,17 +157,29 @@ impl Group {
     async fn start_on(&mut self, member: usize, listener: TcpListener) {
         let (path, name) = (self.path(member), self.members[member].0.clone());
         let directory = tokio::task::spawn_blocking(move || open(&path, &name)).await.unwrap();
-        let members = self.seen[member].iter().cloned().enumerate().collect();
+        let members = self.seen[member]
+            .iter()
+            .map(|(name, address)| (name.clone(), (*address).into()))
+            .enumerate()
+            .collect();
         // A unique name, because another test's members may still be dialing these ports.
         let cluster = self.root.path().display().to_string();
-        let options = RaftOptions { cluster, me: member, members, directory, calls_max: 8192 };
-        let (handle, service, running) = start(self.kind, options).await.unwrap();
+        let options = MemberOptions {
+            cluster,
+            me: member,
+            members,
+            directory,
+            calls_max: 8192,
+            peers: Default::default(),
+        };
+        let (handle, service, running) = agora_group_raft::start(self.kind, options).await.unwrap();
         let shutdown = CancellationToken::new();
         let incoming = TcpListenerStream::new(listener);
         let shut_down = shutdown.clone();
         let server = tokio::spawn(async move {
-            let served =
-                tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming);
+            let served = tonic::transport::Server::builder()
+                .add_service(service.server())
+                .serve_with_incoming(incoming);
             tokio::select! {
                 served = served => served.unwrap(),
                 () = shut_down.cancelled() => {},

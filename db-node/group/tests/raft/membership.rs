@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use agora_group::raft::{Changed, SeatChange};
-use agora_group::{Failure, GroupHandle, Protocol};
+use agora_group::{Action, Changed, Failure, GroupHandle, MembershipChange, Protocol};
 use tokio::task::JoinHandle;
 
 use super::group::{Group, add_one, eventually};
@@ -184,14 +183,14 @@ async fn unsafe_and_conflicting_changes_are_rejected() {
     let wrong = group.address(others[0]);
     add(&group, others[0], new).await;
     serves(&group, new).await;
-    let taken = SeatChange::Add { seat: 9, name: "x".into(), address: wrong };
+    let taken = MembershipChange { id: 9, name: "x".into(), action: Action::Add(wrong.into()) };
     let refused = decided(|| group.ask(leader, taken.clone())).await;
     assert!(
         matches!(&refused, Changed::Refused(why) if why.contains("already has member id")),
         "{refused:?}"
     );
     // The id belongs to a voter with another name.
-    let mistaken = SeatChange::Remove { seat: new, name: "spare".into(), address: None };
+    let mistaken = MembershipChange { id: new, name: "spare".into(), action: Action::Remove(None) };
     let refused = decided(|| group.ask(others[0], mistaken.clone())).await;
     assert!(matches!(&refused, Changed::Refused(why) if why.contains("belongs to")), "{refused:?}");
     remove(&group, leader, others[2]).await;

@@ -6,4 +6,3 @@ mod guarantees;
 mod lost_disk;
 mod membership;
 mod slow_link;
-mod versions;

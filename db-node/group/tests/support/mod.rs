@@ -26,12 +26,12 @@ pub const INDEX_BUILT: &str = "index-built";
 /// The command "NAME NUMBER" adds `NUMBER * VERSION` and returns the new value. The query "NAME" returns the
 /// value.
 #[derive(Clone, Debug)]
-pub struct Counters<const VERSION: u32 = 1> {
+pub struct Counters {
     counts: Table<String, u64>,
     last: Table<u8, u64>,
 }
 
-impl<const VERSION: u32> Default for Counters<VERSION> {
+impl Default for Counters {
     fn default() -> Self {
         Counters { counts: Table::new(TableId(1)), last: Table::new(TableId(2)) }
     }
@@ -56,7 +56,7 @@ fn parse(command: &[u8]) -> Option<(String, u64)> {
     Some((name.into(), number.parse().ok()?))
 }
 
-impl<const VERSION: u32> Counters<VERSION> {
+impl Counters {
     pub fn value(&self, name: &str) -> u64 {
         self.counts.get(&name.to_string()).copied().unwrap_or(0)
     }
@@ -67,9 +67,7 @@ impl<const VERSION: u32> Counters<VERSION> {
     }
 }
 
-impl<const VERSION: u32> StateMachine for Counters<VERSION> {
-    const RULES: u32 = VERSION;
-
+impl StateMachine for Counters {
     fn check(command: &[u8]) -> Result<(), Malformed> {
         parse(command).map(drop).ok_or_else(|| Malformed("not NAME NUMBER".into()))
     }
@@ -79,7 +77,7 @@ impl<const VERSION: u32> StateMachine for Counters<VERSION> {
         self.last.insert(0, now.0);
         let Some((name, number)) = parse(command) else { return "refused".into() };
         assert_ne!(name, BUG, "a bug in the state machine");
-        let value = self.value(&name) + number * u64::from(VERSION);
+        let value = self.value(&name) + number;
         self.counts.insert(name, value);
         value.to_string().into()
     }

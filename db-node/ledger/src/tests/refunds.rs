@@ -10,14 +10,15 @@ fn at_version(max_version: u32) -> Ledger {
 }
 
 fn refund(ledger: &mut Ledger, transaction: &str, id: &str, cents: u64) -> Result<bool, Code> {
-    let Body::Refunded(refunded) = apply(ledger, call::refund(transaction.into(), id.into(), cents))? else {
+    let Body::Refunded(refunded) = apply(ledger, requests::refund(transaction.into(), id.into(), cents))?
+    else {
         panic!("no decision")
     };
     Ok(refunded)
 }
 
 fn refund_total(ledger: &Ledger) -> Total {
-    let Ok(Body::Totals(total)) = ask(ledger, call::get_refund_total()) else { panic!("no total") };
+    let Ok(Body::Totals(total)) = ask(ledger, requests::get_refund_total()) else { panic!("no total") };
     agora_machine::decode(&total).unwrap()
 }
 
@@ -49,7 +50,10 @@ fn only_recovery_overturns_a_declined_refund() {
     authorize(ledger, "t", 5, "a").unwrap();
     assert_eq!(refund(ledger, "t", "r", 5), Ok(false));
     for _ in 0..2 {
-        assert_eq!(apply(ledger, call::import_refund("t".into(), "r".into(), 5)), Ok(Body::Refunded(true)));
+        assert_eq!(
+            apply(ledger, requests::import_refund("t".into(), "r".into(), 5)),
+            Ok(Body::Refunded(true))
+        );
     }
     assert_eq!((refund(ledger, "t", "r", 5), refund_total(ledger)), (Ok(true), Total { count: 1, cents: 5 }));
 }
@@ -70,7 +74,7 @@ fn money_goes_back_at_most_once_across_restarts_and_restores() {
                 }
                 4 => {
                     let is_untouched = left.get(&transaction).is_none_or(|left| *left == 20);
-                    let answer = apply(&mut ledger, call::void(transaction.clone())).unwrap();
+                    let answer = apply(&mut ledger, requests::void(transaction.clone())).unwrap();
                     assert_eq!(matches!(answer, Body::Done(_)), is_untouched, "seed {seed}");
                     left.retain(|other, _| !is_untouched || *other != transaction);
                 }

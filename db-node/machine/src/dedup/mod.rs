@@ -91,7 +91,7 @@ impl Answers {
     }
 
     /// Looks up a command by its key and fingerprint.
-    pub fn recall(&mut self, key: &Hash, fingerprint: &Hash) -> Remembered {
+    pub(crate) fn recall(&mut self, key: &Hash, fingerprint: &Hash) -> Remembered {
         if agora_sabotage::breaks(Promise::OnceOnly) {
             return Remembered::New;
         }
@@ -213,14 +213,12 @@ impl Answers {
     }
 
     /// Whether a record holds the response of an expired entry that is older than `kept_ms`.
-    #[doc(hidden)]
     pub fn any_unerased_older(&self, now: Timestamp, kept_ms: u64) -> bool {
         self.unerased().next().is_some_and(|row| row.at_ms.saturating_add(kept_ms) < now.0)
     }
 
     /// Overwrites the responses of expired entries with zeros. A run is dropped only once it is full and has expired as
     /// a whole, which may never happen in a quiet shop.
-    #[doc(hidden)]
     pub fn erase_expired_responses(&mut self) {
         let mut erased = self.first_run().to_vec();
         self.unerased().for_each(|row| erased[row.end - row.response.len()..row.end].fill(0));

@@ -9,7 +9,6 @@ use crate::record::{Record, TableId};
 
 /// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Order {
     /// From the lowest key.
     Ascending,

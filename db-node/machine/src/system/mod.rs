@@ -24,7 +24,7 @@ use bytes::Bytes;
 use prost::Message;
 
 pub use call::{Call, Lookup};
-pub use cluster::{CLUSTER_VERSION, ClusterState, FIRST_CLUSTER_VERSION, MemberReport};
+pub use cluster::{CLUSTER_VERSION, ClusterState, FIRST_CLUSTER_VERSION};
 use sessions::{SessionId, Sessions};
 use shares::HourlyUsage;
 
@@ -175,7 +175,6 @@ impl System {
     }
 
     /// The response to a control entry that was just applied, unless it is the database's plain acknowledgement.
-    #[doc(hidden)]
     pub fn response(&self, command: &[u8]) -> Option<Bytes> {
         repair::parse(command).and(self.repairs.get(&())).map(|state| state.clone().into())
     }
@@ -216,7 +215,6 @@ impl System {
     }
 
     /// What the group knows about its shop.
-    #[doc(hidden)]
     pub fn shop(&self) -> &Arc<ShopState> {
         &self.shop
     }
@@ -236,24 +234,7 @@ impl System {
         self.cluster.version >= cluster::EDITS
     }
 
-    /// Admits a call of cluster version 7: key rotation, and the date of the last backup.
-    ///
-    /// # Errors
-    /// An earlier version is in force.
-    pub fn require_operations(&self) -> Result<(), Refusal> {
-        self.require(cluster::OPERATIONS)
-    }
-
-    /// Admits a call of cluster version 8: orders, refunds and item details.
-    ///
-    /// # Errors
-    /// An earlier version is in force.
-    pub fn require_orders(&self) -> Result<(), Refusal> {
-        self.require(cluster::ORDERS)
-    }
-
     /// Admits a call that needs this cluster version.
-    #[doc(hidden)]
     pub fn require(&self, needed: u32) -> Result<(), Refusal> {
         if self.cluster.version >= needed { Ok(()) } else { Err(Refusal::needs_version(needed)) }
     }

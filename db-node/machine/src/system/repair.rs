@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use agora_proto::message;
 use agora_proto::repair::{Backing, Entry, Grant, Round, State, entry};
 use bytes::Bytes;
 use prost::Message;
@@ -21,7 +20,7 @@ const PREFIX: &[u8] = b"\0repair";
 
 /// The log entry for a backing or a renewal.
 pub fn repair_command(body: entry::Body) -> Bytes {
-    [PREFIX, &message!(Entry { body: Some(body) }).encode_to_vec()].concat().into()
+    [PREFIX, &Entry { body: Some(body) }.encode_to_vec()].concat().into()
 }
 
 pub(super) fn parse(command: &[u8]) -> Option<entry::Body> {
@@ -40,11 +39,10 @@ pub(super) fn apply(state: &mut State, now: Timestamp, entry: &entry::Body) {
         }
         // The member has given up its data already, so it takes back a grant that has lapsed.
         entry::Body::Renewal(member) => (*member, 0),
-        _ => return,
     };
     if state.grant.is_none_or(|grant| grant.member == member) {
         let expires_ms = now.0.saturating_add(GRANT_LASTS.as_millis() as u64);
-        state.grant = Some(message!(Grant { member, round, expires_ms }));
+        state.grant = Some(Grant { member, round, expires_ms });
     }
 }
 
@@ -57,7 +55,7 @@ fn completes_majority(rounds: &mut Vec<Round>, backing: &Backing) -> bool {
     backers.push(backer);
     backers.retain(|backer| *backer != member && voters.contains(backer));
     let is_majority = 2 * backers.len() > voters.len();
-    rounds.push(message!(Round { member, id, backers }));
+    rounds.push(Round { member, id, backers });
     rounds.drain(..rounds.len().saturating_sub(ROUNDS_MAX));
     is_majority
 }
@@ -76,7 +74,7 @@ mod tests {
     /// Has these members of a group of five back `member`. Returns the holder of the grant.
     fn back(state: &mut State, at_ms: u64, member: u64, round: u64, backers: &[u64]) -> Option<u64> {
         for &backer in backers {
-            let backing = message!(Backing { member, round, backer, voters: (0..5).collect() });
+            let backing = Backing { member, round, backer, voters: (0..5).collect() };
             let command = repair_command(entry::Body::Backing(backing));
             apply(state, Timestamp(at_ms), &parse(&command).unwrap());
         }

@@ -1,7 +1,7 @@
 //! The log entries that change a group's record of its shop. `agora-identity` says what they do.
 
 use agora_identity::Generation;
-use agora_identity_wire::Wire;
+use agora_identity::wire::Wire;
 use agora_proto::shop::{Change, State};
 use bytes::Bytes;
 use prost::Message;

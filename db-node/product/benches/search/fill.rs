@@ -3,8 +3,8 @@
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::{Idempotency, ItemId};
-use agora_proto::product::response::Body;
-use agora_proto::product::{
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::{
     ChangePrice, Command, Condition, GetItems, ItemPage, Query, RegisterItem, Response, Search, UpdateUnits,
     command, query,
 };

@@ -1,6 +1,6 @@
 //! The measured searches: typical ones and worst cases.
 
-use agora_proto::product::{Search, SearchCursor};
+use agora_proto::v1::product::{Search, SearchCursor};
 use rand::Rng;
 use rand::rngs::StdRng;
 

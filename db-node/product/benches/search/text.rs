@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use agora_machine::{StateMachine, Timestamp};
 use agora_product::ProductDb;
-use agora_proto::product::{Query, Search, TextSearch, query};
+use agora_proto::v1::product::{Query, Search, TextSearch, query};
 use hdrhistogram::Histogram;
 use prost::Message;
 use rand::Rng;

@@ -64,7 +64,7 @@ impl Books {
     }
 
     /// Takes sold units out of the market. They need no item, which may have been deleted since.
-    pub fn unsell(&mut self, units: u64) {
+    pub(crate) fn unsell(&mut self, units: u64) {
         self.sold -= units;
         self.listed -= units;
     }

@@ -1,6 +1,5 @@
 //! The optional fields of an item, and the name of its category.
 
-use agora_proto::message;
 use agora_proto::v1::product as proto;
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +31,7 @@ impl Details {
     }
 
     /// What an order keeps of them.
-    pub fn for_order(&self) -> Details {
+    pub(crate) fn for_order(&self) -> Details {
         let (sku, title, image_url) = (self.sku.clone(), self.title.clone(), self.image_url.clone());
         Details { sku, title, image_url, ..Details::default() }
     }
@@ -56,13 +55,13 @@ impl Details {
     }
 
     pub fn to_proto(&self, view: View) -> proto::Details {
-        message!(proto::Details {
+        proto::Details {
             sku: self.sku.clone(),
             title: self.title.clone(),
             description: if view == View::Full { self.description.clone() } else { String::new() },
             tags: self.tags.clone(),
             image_url: self.image_url.clone(),
-        })
+        }
     }
 }
 

@@ -131,7 +131,7 @@ impl Item {
         self.listing == Listing::Offered
     }
 
-    pub fn is_searchable(&self) -> bool {
+    pub(crate) fn is_searchable(&self) -> bool {
         self.is_offered() && self.quantity > 0
     }
 }

@@ -48,7 +48,7 @@ impl Keywords {
     }
 
     /// Folded and sorted: equal for equal sets.
-    pub fn as_set(&self) -> Vec<Cow<'_, str>> {
+    pub(crate) fn as_set(&self) -> Vec<Cow<'_, str>> {
         let mut set: Vec<_> = self.folded().collect();
         set.sort_unstable();
         set

@@ -1,7 +1,6 @@
 //! The rows of a purchase: its reservation, and its returned lines.
 
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, PRICE_MAX_CENTS, RESERVATION_KEPT};
-use agora_proto::message;
 use agora_proto::v1::product as proto;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -53,7 +52,7 @@ impl Reservation {
         }
     }
 
-    pub fn has_valid_lines(&self) -> bool {
+    pub(crate) fn has_valid_lines(&self) -> bool {
         let is_valid = |line: &Line| line.quantity <= CART_LINE_UNITS && line.price_cents <= PRICE_MAX_CENTS;
         self.lines.len() <= CART_LINES && self.lines.iter().all(is_valid)
     }
@@ -100,11 +99,11 @@ pub struct Return {
 
 impl Return {
     pub fn to_proto(self, (purchase, item): LineKey) -> proto::ReturnLine {
-        message!(proto::ReturnLine {
+        proto::ReturnLine {
             purchase_id: Bytes::copy_from_slice(&purchase.0),
             item: Some(item.into()),
             seller_id: self.seller,
             restocked: self.restocked,
-        })
+        }
     }
 }

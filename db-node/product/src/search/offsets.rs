@@ -36,13 +36,13 @@ impl Default for Offsets {
 
 impl Offsets {
     /// `offsets` must be strictly ascending.
-    pub fn from_sorted(offsets: Vec<u32>) -> Self {
+    pub(crate) fn from_sorted(offsets: Vec<u32>) -> Self {
         debug_assert!(offsets.is_sorted_by(|a, b| a < b));
         if offsets.len() <= SPARSE_MAX { Sparse(offsets) } else { Offsets::from_unsorted(offsets) }
     }
 
     /// `offsets` may repeat.
-    pub fn from_unsorted(mut offsets: Vec<u32>) -> Self {
+    pub(crate) fn from_unsorted(mut offsets: Vec<u32>) -> Self {
         if offsets.len() > SPARSE_MAX {
             let mut bits = [0_u8; SEGMENT as usize / 8];
             for offset in offsets {

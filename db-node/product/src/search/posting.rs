@@ -31,7 +31,7 @@ impl Default for Posting {
 
 impl Posting {
     /// `numbers` must be strictly ascending.
-    pub fn from_sorted(numbers: &[u64]) -> Self {
+    pub(crate) fn from_sorted(numbers: &[u64]) -> Self {
         if numbers.len() <= SHORT_MAX {
             return Posting::Short(numbers.into());
         }

@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use agora_machine::Timestamp;
-use agora_machine::internal::EVENTS;
+use agora_machine::{EVENTS, Timestamp};
 use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, RESERVATION_HOLD};
-use agora_proto::v1::product::{ReserveLine, response::Body};
+use agora_proto::v1::product::ReserveLine;
+use agora_proto::v1::product::response::Body;
 use agora_sabotage::Promise;
 
 use crate::bounds::{FORGET_ALONG, MARKS_MAX, RESERVATIONS_MAX};

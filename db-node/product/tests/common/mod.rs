@@ -1,6 +1,6 @@
 //! A test harness around [`ProductDb`].
 
-pub mod extension;
+pub mod described;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use agora_machine::{History, MemoryHistory, Record, StateMachine, Timestamp, report_command};
 use agora_product::ProductDb;
 use agora_proto::common::{Code, Idempotency, ItemId, Refusal};
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
 use agora_proto::system::Report;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
 use bytes::Bytes;
 use prost::Message;
 

@@ -2,15 +2,15 @@
 
 use agora_machine::StateMachine;
 use agora_product::ProductDb;
-use agora_proto::message;
-use agora_proto::product::{self, command::Body as Do};
-use agora_proto::product_extension::*;
+use agora_proto::v1::product;
+use agora_proto::v1::product::command::Body as Do;
+use agora_proto::v1::product::*;
 use rand::prelude::*;
 
-use crate::common::extension::register;
+use crate::common::described::register;
 use crate::common::{Shop, Store, id, shoe};
 
-/// Item `7-N` is at index N - 1.
+/// DescribedItem `7-N` is at index N - 1.
 struct Listed {
     details: Details,
     price_cents: u64,
@@ -31,12 +31,13 @@ impl Pair {
     }
 
     fn details(&mut self) -> Details {
-        message!(Details {
+        Details {
             sku: self.pick(&["", "", "sku"]),
             title: self.pick(&["", "navy", "black"]),
             description: self.pick(&["", "", "warm\nwool"]),
             tags: Vec::from_iter(self.random.random_bool(0.2).then(|| "sale".to_owned())),
-        })
+            ..Default::default()
+        }
     }
 
     fn register(&mut self, details: Details, price_cents: u64) {
@@ -97,8 +98,14 @@ impl Pair {
                 (listed.details.sku, listed.details.title) = (sku.clone(), title.clone());
                 (listed.details.tags, listed.price_cents) = (tags.clone(), price_cents);
                 let tags = Some(product::KeywordList { words: tags });
-                let edit = message!(EditItem { item: Some(edit), sku: Some(sku), title: Some(title), tags });
-                self.shop.change(command::Body::EditItem(edit)).unwrap();
+                let edit = EditDescribedItem {
+                    item: Some(edit),
+                    sku: Some(sku),
+                    title: Some(title),
+                    tags,
+                    ..Default::default()
+                };
+                self.shop.change(command::Body::EditDescribedItem(edit)).unwrap();
             }
         }
     }

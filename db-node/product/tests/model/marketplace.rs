@@ -8,8 +8,8 @@ use agora_product::bounds::{FORGET_ALONG, SWEEP_MOST};
 use agora_proto::common::{Code, ItemId};
 use agora_proto::keyword::folded;
 use agora_proto::limits::*;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
 use bytes::Bytes;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

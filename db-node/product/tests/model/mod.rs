@@ -13,8 +13,8 @@ use agora_machine::{History, MemoryHistory, StateMachine, Timestamp};
 use agora_product::ProductDb;
 use agora_proto::common::Code;
 use agora_proto::key_hash;
-use agora_proto::product::response::Body;
-use agora_proto::product::*;
+use agora_proto::v1::product::response::Body;
+use agora_proto::v1::product::*;
 use marketplace::{Marketplace, Outcome};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use prost::Message;
@@ -169,7 +169,7 @@ fn cluster_version_2_is_applied_as_it_was_released() {
         });
     }
     let [a, b, c, d, ..] = hash;
-    assert_eq!((ProductDb::REPLAYS_FROM, u32::from_be_bytes([a, b, c, d])), (2, 0xb689_8353));
+    assert_eq!(u32::from_be_bytes([a, b, c, d]), 0xb689_8353);
 }
 
 /// Guards against histories that consist mostly of refusals.

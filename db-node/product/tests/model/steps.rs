@@ -2,7 +2,7 @@
 
 use agora_proto::common::{ClaimKey, ItemId};
 use agora_proto::limits::{PRICE_MAX_CENTS, UNITS_MAX};
-use agora_proto::product::*;
+use agora_proto::v1::product::*;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -1,6 +1,6 @@
 //! Ids that are too long for the history store.
 
-use agora_ledger::{Loader, call};
+use agora_ledger::{Loader, requests};
 use agora_machine::{Record, Timestamp, encode};
 use agora_proto::ledger::{Response, response};
 use prost::Message;
@@ -14,10 +14,11 @@ fn an_oversized_id_is_refused_in_a_query_a_log_entry_a_snapshot_and_a_restore() 
     let (replica, id) = (migrated(root.path()).unwrap(), "x".repeat(65_530));
     // Without its first record it is not marked as migrated, and so looks a witness up.
     replica.install(replica.snapshot().1.records().skip(1), vec![0]).unwrap();
-    let commands = [call::void(id.clone()), call::refund("t-2".into(), id.clone(), 1)];
+    let commands = [requests::void(id.clone()), requests::refund("t-2".into(), id.clone(), 1)];
     let mut responses =
         replica.apply(&commands.map(|it| (Timestamp(1), it.encode_to_vec().into())), vec![1]).unwrap();
-    responses.push(replica.query(Timestamp(1), &call::verify_witness(id.clone()).encode_to_vec()).unwrap());
+    responses
+        .push(replica.query(Timestamp(1), &requests::verify_witness(id.clone()).encode_to_vec()).unwrap());
     for response in responses {
         assert!(matches!(Response::decode(response).unwrap().body, Some(response::Body::Refusal(_))));
     }

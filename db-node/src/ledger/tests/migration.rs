@@ -3,7 +3,7 @@
 //! Release 70edfea wrote the fixture: 40 authorizations and 3 voids, with a restart halfway and kill -9 at the end.
 //! `answers.csv` and `totals.json` hold its last responses.
 
-use agora_ledger::{Totals, call};
+use agora_ledger::{Totals, requests};
 use agora_machine::Timestamp;
 use agora_proto::key_hash;
 use agora_proto::ledger::Response;
@@ -23,14 +23,16 @@ fn assert_has_the_fixture(path: &Path) {
     let body = |response: bytes::Bytes| Response::decode(response).unwrap().body.unwrap();
     for line in fs::read_to_string(fixture("answers.csv")).unwrap().lines() {
         let fields: Vec<_> = line.split(',').collect();
-        let retry =
-            call::authorize(call::charge(fields[0].into(), fields[1].parse().unwrap(), "new".into()), [0; 4]);
+        let retry = requests::authorize(
+            requests::charge(fields[0].into(), fields[1].parse().unwrap(), "new".into()),
+            [0; 4],
+        );
         assert_eq!(
             body(ledger.apply(Timestamp(1), &retry.encode_to_vec())),
             Body::AuthorizationId(fields[2].into())
         );
     }
-    let totals = ledger.query(Timestamp(1), &call::get_totals().encode_to_vec()).unwrap();
+    let totals = ledger.query(Timestamp(1), &requests::get_totals().encode_to_vec()).unwrap();
     let Body::Totals(totals) = body(totals) else { panic!("no totals") };
     let totals: Totals = agora_machine::decode(&totals).unwrap();
     assert_eq!(

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use agora_group::Replica;
 use agora_ledger::{Entry, State, snapshot};
-use agora_process::internal::History;
+use agora_runtime::History;
 use agora_storage::{Directory, LogBatch};
 use tempfile::TempDir;
 
-use super::format2;
+use super::migrate::format2;
 use crate::args::Kind;
 use crate::{data, member};
 
@@ -76,7 +76,7 @@ fn migrated(path: &Path) -> Result<Replica, String> {
     let member = [(0, ("financial".to_owned(), ([127, 0, 0, 1], 8000).into()))].into();
     let history = History::default();
     let directory =
-        super::migration::migrate(path, &member, history).and_then(|()| data::open_ledger(path, history));
+        super::migrate::migrate(path, &member, history).and_then(|()| data::open_ledger(path, history));
     let directory = directory.map_err(|error| error.to_string())?;
     Ok(Replica::open(member::machine(Kind::Financial), directory.state()).unwrap())
 }

@@ -166,31 +166,26 @@ impl HistoryDb {
     }
 
     /// Whether a snapshot is older than the latest write or compaction, and so may hold replaced files.
-    #[doc(hidden)]
     pub fn has_stale_snapshots(&self) -> bool {
         self.engine.get().is_some_and(Engine::has_stale_snapshots)
     }
 
     /// Deletes the replaced files that no snapshot holds.
-    #[doc(hidden)]
     pub fn release(&self) -> Result<(), StorageError> {
         self.with_files(Engine::release)
     }
 
     /// Reads all files from the disk, and verifies them.
-    #[doc(hidden)]
     pub fn verify(&self, pace: Pace<'_>) -> Result<(), StorageError> {
         self.with_files(|engine| engine.verify(pace))
     }
 
     /// Rids the files of a table's removed and overwritten rows. It waits for the open snapshots to be dropped.
-    #[doc(hidden)]
     pub fn erase(&self, table: u8, pace: Pace<'_>) -> Result<(), StorageError> {
         self.with_files(|engine| engine.erase(table, pace))
     }
 
     /// Estimates the uncompressed size of the tables up to `last_table`, without I/O.
-    #[doc(hidden)]
     pub fn row_bytes(&self, last_table: u8) -> u64 {
         self.engine.get().map_or(0, |engine| engine.row_bytes(last_table))
     }

@@ -216,7 +216,6 @@ impl Log {
 
     /// Deletes fully purged segments, oldest first, so that an interruption leaves no gap. Blocks no other
     /// caller, except for one sync in sled.
-    #[doc(hidden)]
     pub fn remove_purged(&self) -> Result<(), StorageError> {
         let mut obsolete = self.inner.removing.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(address) = obsolete.last() {

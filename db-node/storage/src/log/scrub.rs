@@ -10,7 +10,6 @@ use crate::uncached::Pace;
 
 impl Log {
     /// Starts a new segment. Returns the last position before it.
-    #[doc(hidden)]
     pub fn seal(&self) -> Result<Option<u64>, StorageError> {
         let path = &self.inner.lock.path;
         // A failure halfway would stop the node.
@@ -23,7 +22,6 @@ impl Log {
     }
 
     /// Verifies the files of all segments but the active one.
-    #[doc(hidden)]
     pub fn verify(&self, pace: Pace<'_>) -> Result<(), StorageError> {
         let sealed: Vec<u64> = self.segments().all.keys().rev().skip(1).copied().collect();
         for number in sealed {

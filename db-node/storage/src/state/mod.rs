@@ -229,7 +229,7 @@ impl StateStore {
         self.inner.history_cache_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
+    /// The size of the history store's cache.
     pub fn history_cache_bytes(&self) -> u64 {
         self.inner.history_cache_bytes.load(Ordering::Relaxed)
     }
@@ -255,17 +255,16 @@ impl StateStore {
     }
 
     /// Marks the directory, in memory, if the error shows corruption.
-    #[doc(hidden)]
     pub fn note_damage(&self, error: &StorageError) {
         self.inner.lock.condition.note_damage(error);
     }
 
-    #[doc(hidden)]
+    /// What was found corrupt, if anything.
     pub fn damage(&self) -> Option<String> {
         self.inner.lock.condition.damage()
     }
 
-    #[doc(hidden)]
+    /// Whether the data directory was removed under the running node.
     pub fn is_deleted(&self) -> bool {
         self.inner.lock.condition.is_deleted()
     }

@@ -12,7 +12,6 @@ use crate::uncached::{self, Pace};
 
 impl StateStore {
     /// Verifies and replaces the current generation. Blocks.
-    #[doc(hidden)]
     pub fn scrub(&self, pace: Pace<'_>) -> Result<(), StorageError> {
         let generation = self.generation();
         generation.checkpoint.spans().iter().for_each(checkpoint::Span::evict);

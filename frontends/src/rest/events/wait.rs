@@ -45,7 +45,7 @@ pub struct Follower {
 
 impl Follower {
     /// Responds with the first page that has events, or with an empty one.
-    pub fn long_poll(mut self, until: Instant) -> Response {
+    pub(crate) fn long_poll(mut self, until: Instant) -> Response {
         let page = async move {
             while self.page.events.is_empty()
                 && Instant::now() < until

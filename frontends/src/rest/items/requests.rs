@@ -1,18 +1,18 @@
 //! The bodies that register and edit an item, and their commands.
 //!
-//! A request without details has a command and a fingerprint of its own. It therefore works at any cluster version, and
-//! every frontend recognizes its retry during an upgrade.
+//! The deduplication table stores fingerprints, so they never change. A request without details has a form of its own.
 
 use agora_proto::common::ItemId;
 use agora_proto::limits::{
     CATEGORY_MAX, CATEGORY_NAME_CHARS, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS, SKU_CHARS,
     TITLE_CHARS,
 };
+use agora_proto::v1::product::command::Body as Command;
 use agora_proto::v1::product::{
     ChangePrice, Condition, Details, EditDescribedItem, EditItem, KeywordList, RegisterDescribedItem,
-    RegisterItem, command::Body as Command,
+    RegisterItem,
 };
-use agora_proto::{Cents, key_hash, message};
+use agora_proto::{Cents, key_hash};
 use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 
@@ -24,11 +24,25 @@ use crate::problem::Problem;
 use crate::rest::fields;
 use crate::rest::types::{CONDITIONS, Keyword};
 
-/// Keys a command whose fingerprint is the name of its operation and its own encoding.
-fn by_encoding(key: &IdempotencyKey, seller: &User, operation: &[u8], command: Command) -> (Keyed, Command) {
+/// The key of a request whose fingerprint is the name of its operation and the encoding of this command.
+fn by_encoding(key: &IdempotencyKey, seller: &User, operation: &[u8], command: &Command) -> Keyed {
     let mut request = Vec::new();
     command.encode(&mut request);
-    (key.idempotency(&seller.scope, &[operation, &request]), command)
+    key.idempotency(&seller.scope, &[operation, &request])
+}
+
+fn by_fields(key: &IdempotencyKey, seller: &User, item: &RegisterItem) -> Keyed {
+    let keywords: Vec<&[u8]> = item.keywords.iter().map(String::as_bytes).collect();
+    let request: [&[u8]; 7] = [
+        b"put on sale",
+        item.name.as_bytes(),
+        &item.category.to_be_bytes(),
+        &key_hash(&keywords),
+        item.condition().as_str_name().as_bytes(),
+        &item.price_cents.to_be_bytes(),
+        &item.quantity.to_be_bytes(),
+    ];
+    key.idempotency(&seller.scope, &request)
 }
 
 /// An item to be put on sale.
@@ -99,24 +113,17 @@ impl NewItem {
             price_cents: self.price.0,
             quantity: self.quantity,
         };
-        let details = message!(Details { sku, title, description, tags, image_url });
-        if details != Details::default() || !category_name.is_empty() {
-            let (item, details) = (Some(item), Some(details));
-            let register = message!(RegisterDescribedItem { item, details, category_name, category_by_name });
-            let register = Command::RegisterDescribedItem(register);
-            return Ok(by_encoding(key, seller, b"item with details", register));
-        }
-        let keywords: Vec<&[u8]> = item.keywords.iter().map(String::as_bytes).collect();
-        let request: [&[u8]; 7] = [
-            b"put on sale",
-            item.name.as_bytes(),
-            &item.category.to_be_bytes(),
-            &key_hash(&keywords),
-            self.condition.as_str_name().as_bytes(),
-            &item.price_cents.to_be_bytes(),
-            &item.quantity.to_be_bytes(),
-        ];
-        Ok((key.idempotency(&seller.scope, &request), Command::RegisterItem(item)))
+        let details = Details { sku, title, description, tags, image_url };
+        let is_plain = details == Details::default() && category_name.is_empty();
+        let (keyed, item, details) =
+            (is_plain.then(|| by_fields(key, seller, &item)), Some(item), Some(details));
+        let register = Command::RegisterDescribedItem(RegisterDescribedItem {
+            item,
+            details,
+            category_name,
+            category_by_name,
+        });
+        Ok((keyed.unwrap_or_else(|| by_encoding(key, seller, b"item with details", &register)), register))
     }
 }
 
@@ -201,14 +208,18 @@ impl ItemEdit {
             price_cents: self.price.map(|price| price.0),
         };
         let tags = self.tags.map(|words| KeywordList { words });
-        let mut changes =
-            message!(EditDescribedItem { sku, title, description, tags, image_url, category_name });
-        if changes != EditDescribedItem::default() {
-            changes.item = Some(edit);
-            return Ok(by_encoding(key, seller, b"item with details", Command::EditDescribedItem(changes)));
-        }
-        // A price alone has its own command, which is cheaper and works at any cluster version.
-        if let EditItem { price_cents, name: None, keywords: None, condition: None, .. } = edit {
+        let mut changes = EditDescribedItem {
+            sku,
+            title,
+            description,
+            tags,
+            image_url,
+            category_name,
+            ..Default::default()
+        };
+        let is_plain = changes == EditDescribedItem::default();
+        // A price alone has its own command, which leaves the text indexes alone.
+        if is_plain && let EditItem { price_cents, name: None, keywords: None, condition: None, .. } = edit {
             let missing =
                 || Problem::field("price", "give at least one field to change, such as price or name");
             let (id, price_cents) = (id.to_string(), price_cents.ok_or_else(missing)?);
@@ -217,7 +228,11 @@ impl ItemEdit {
             let change = Command::ChangePrice(ChangePrice { seller_id, item, price_cents });
             return Ok((keyed, change));
         }
-        Ok(by_encoding(key, seller, b"edit item", Command::EditItem(edit)))
+        let keyed =
+            is_plain.then(|| by_encoding(key, seller, b"edit item", &Command::EditItem(edit.clone())));
+        changes.item = Some(edit);
+        let edit = Command::EditDescribedItem(changes);
+        Ok((keyed.unwrap_or_else(|| by_encoding(key, seller, b"item with details", &edit)), edit))
     }
 }
 

@@ -1,6 +1,5 @@
 //! Item details, category names, sorting and the public catalog.
 
-use agora_process::Shop;
 use serde_json::{Value, json};
 
 use crate::api::{Api, User, category, lamp, unique};
@@ -186,9 +185,7 @@ async fn results_are_sorted_by_price_page_by_page() {
 #[tokio::test]
 async fn a_public_catalog_serves_buyers_reads_without_a_session() {
     let mut cluster = Cluster::start(Shape::SMALL);
-    let mut shop = Shop::default();
-    shop.public_catalog = true;
-    cluster.file.set_shop(shop);
+    cluster.file.shop.public_catalog = true;
     cluster.rewrite(&cluster.file);
     for (frontend, url) in
         [(&cluster.file.buyer[1], &cluster.buyers[1]), (&cluster.file.seller[1], &cluster.sellers[1])]

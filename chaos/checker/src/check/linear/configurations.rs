@@ -77,7 +77,7 @@ impl<S: Eq> Configurations<S> {
         self.len
     }
 
-    pub fn into_vec(self) -> Vec<Configuration<S>> {
+    pub(crate) fn into_vec(self) -> Vec<Configuration<S>> {
         let mut all = Vec::with_capacity(self.len);
         for ((state, done), kept) in self.by_state {
             for Used { used, by } in kept {

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::framing::{ECHO, PAYLOAD_BYTES_MAX, PROGRESS, Reassembler, Splitter, VERSION, fragment_bytes};
+use super::framing::{ECHO, PAYLOAD_BYTES_MAX, PROGRESS, Reassembler, VERSION, fragment_bytes, split};
 use super::links::Links;
 use super::log_throttle::LogThrottle;
 use super::node_id::NodeId;
@@ -65,7 +65,6 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
-    #[doc(hidden)]
     pub fn new(links: Links, handler: impl Handler + 'static) -> PeerService {
         PeerService { links, handler: Arc::new(handler) }
     }
@@ -75,23 +74,17 @@ impl PeerService {
         routes.add_service(self.server());
     }
 
-    #[doc(hidden)]
     pub fn server(&self) -> PeerServer<PeerService> {
         PeerServer::new(self.clone()).max_decoding_message_size(PAYLOAD_BYTES_MAX)
     }
 
     /// Serves a stream until it ends or this node stops.
-    #[doc(hidden)]
     pub fn accept(&self, packets: Packets) -> Packets {
         let ((replies, outgoing), service) = (mpsc::channel(QUEUED_REPLIES), self.clone());
-        let splitter = Splitter::default();
-        let fragments = ReceiverStream::new(outgoing).map_ok({
-            let splitter = splitter.clone();
-            move |reply| stream::iter(splitter.split(reply).map(Ok))
-        });
+        let fragments = ReceiverStream::new(outgoing).map_ok(|reply| stream::iter(split(reply).map(Ok)));
         runtime::spawn(self.links.stop().run_until_cancelled_owned(async move {
             let served = runtime::select! {
-                served = service.serve(packets, &replies, &splitter) => served,
+                served = service.serve(packets, &replies) => served,
                 // A blocked handler must not keep the streams that peers have given up.
                 () = replies.closed() => Ok(()),
             };
@@ -104,15 +97,12 @@ impl PeerService {
         fragments.try_flatten().boxed()
     }
 
-    async fn serve(
-        &self,
-        mut packets: Packets,
-        replies: &ReplyQueue,
-        splitter: &Splitter,
-    ) -> Result<(), Status> {
+    async fn serve(&self, mut packets: Packets, replies: &ReplyQueue) -> Result<(), Status> {
         let first = timeout(HANDSHAKE_TIMEOUT, packets.try_next()).await.unwrap_or(Ok(None))?;
-        let Some(Packet { id: version, body: Some(Body::Hello(hello)) }) = first else {
-            return Err(Status::failed_precondition("the first packet must be a hello"));
+        let Some(Packet { id: VERSION, body: Some(Body::Hello(hello)) }) = first else {
+            return Err(Status::failed_precondition(
+                "the first packet must be a hello of this transport version",
+            ));
         };
         let from = NodeId::from(hello.from);
         if !self.admits(hello, replies).await {
@@ -126,7 +116,6 @@ impl PeerService {
             replies: replies.clone(),
             log_throttle: Mutex::default(),
         });
-        let wants_progress = splitter.negotiate(version);
         let (mut reassembler, mut unacknowledged) = (Reassembler::default(), 0);
         let messages = metrics::counter!("agora_peer_messages_total");
         while let Some(Packet { id, body }) = packets.try_next().await? {
@@ -142,7 +131,7 @@ impl PeerService {
                 _ => return Err(Status::invalid_argument("an unexpected packet")),
             };
             unacknowledged += part.len();
-            if wants_progress && unacknowledged >= fragment_bytes() / 2 {
+            if unacknowledged >= fragment_bytes() / 2 {
                 unacknowledged = 0;
                 // If the queue is full, its replies show progress as well.
                 let _ = replies.try_send(Ok(PROGRESS));
@@ -191,7 +180,7 @@ struct Caller {
 
 impl Caller {
     async fn respond(self: Arc<Self>, id: u64, payload: Bytes) {
-        let kept = agora_recorder::is_on().then(|| payload.clone());
+        let kept = agora_runtime::recorder::is_on().then(|| payload.clone());
         let handled = self.handler.request(self.tap.peer, payload).await;
         if let (Some(request), Ok(reply)) = (&kept, &handled) {
             self.tap.sent(id, Payload::Reply { request, reply });

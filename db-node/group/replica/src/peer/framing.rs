@@ -1,15 +1,11 @@
-//! Transport version 2, which makes progress visible: payloads travel in fragments, which the receiver acknowledges.
-//!
-//! The `id` of a hello and of its reply is the sender's version. Version 1 sends 0 there, and gets none of these packets.
-
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+//! Makes progress visible: payloads travel in fragments, which the receiver acknowledges.
 
 use agora_proto::peer::Packet;
 use agora_proto::peer::packet::Body;
 use bytes::{Bytes, BytesMut};
 
-pub(super) const VERSION: u64 = 2;
+/// The `id` of a hello and of its reply.
+pub const VERSION: u64 = 2;
 /// The id of every part of a payload but the last, which has the payload's own.
 const FRAGMENT: u64 = u64::MAX;
 /// The id of a payload that the acceptor sends back.
@@ -26,26 +22,15 @@ pub(super) const PAYLOAD_BYTES_MAX: usize = 64 << 20;
 /// Tells the dialer that more of its bytes have arrived.
 pub(super) const PROGRESS: Packet = Packet { id: 0, body: None };
 
-/// Splits the payloads of one stream, once the peer is known to reassemble them.
-#[derive(Clone, Default)]
-pub(super) struct Splitter(Arc<AtomicBool>);
-
-impl Splitter {
-    /// Returns whether the peer speaks this version.
-    pub(super) fn negotiate(&self, version: u64) -> bool {
-        self.0.store(version >= VERSION, Ordering::Relaxed);
-        version >= VERSION
-    }
-
-    pub(super) fn split(&self, packet: Packet) -> impl Iterator<Item = Packet> + use<> {
-        let (is_on, mut rest) = (self.0.load(Ordering::Relaxed), Some(packet));
-        std::iter::from_fn(move || match &mut rest.as_mut()?.body {
-            Some(Body::Payload(payload)) if is_on && payload.len() > fragment_bytes() => {
-                Some(Packet { id: FRAGMENT, body: Some(Body::Payload(payload.split_to(fragment_bytes()))) })
-            }
-            _ => rest.take(),
-        })
-    }
+/// The packet itself, or the fragments of its payload.
+pub(super) fn split(packet: Packet) -> impl Iterator<Item = Packet> {
+    let mut rest = Some(packet);
+    std::iter::from_fn(move || match &mut rest.as_mut()?.body {
+        Some(Body::Payload(payload)) if payload.len() > fragment_bytes() => {
+            Some(Packet { id: FRAGMENT, body: Some(Body::Payload(payload.split_to(fragment_bytes()))) })
+        }
+        _ => rest.take(),
+    })
 }
 
 /// Joins the fragments of one stream. Keepalives may come between them.
@@ -74,17 +59,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn payloads_of_any_size_arrive_whole_and_an_old_peer_gets_no_fragments() {
+    fn payloads_of_any_size_arrive_whole() {
         let (mut random, mut reassembler) = (StdRng::seed_from_u64(1), Reassembler::default());
         for id in 0..200 {
-            let (splitter, is_new) = (Splitter::default(), id % 4 != 0);
-            splitter.negotiate(if is_new { VERSION } else { 0 });
             let size =
                 (random.random_range(0..4) * fragment_bytes() + 1).saturating_sub(random.random_range(0..3));
             let payload: Bytes = (0..size).map(|_| random.random::<u8>()).collect();
-            let parts: Vec<_> =
-                splitter.split(Packet { id, body: Some(Body::Payload(payload.clone())) }).collect();
-            assert_eq!(parts.len(), if is_new { size.div_ceil(fragment_bytes()).max(1) } else { 1 });
+            let parts: Vec<_> = split(Packet { id, body: Some(Body::Payload(payload.clone())) }).collect();
+            assert_eq!(parts.len(), size.div_ceil(fragment_bytes()).max(1));
             let whole = parts.into_iter().filter_map(|part| match part.body {
                 Some(Body::Payload(bytes)) => Some((part.id, reassembler.push(part.id, bytes).unwrap()?)),
                 _ => None,

@@ -5,15 +5,13 @@ use agora_proto::peer::packet::Body;
 use bytes::Bytes;
 use prost::Message;
 
-use super::framing::{Reassembler, Splitter, VERSION};
+use super::framing::{Reassembler, split};
 
 /// Returns the payloads in a stream of length-delimited packets. Panics unless the input survives fragmentation.
 pub fn fuzz_framing(mut input: &[u8]) -> Vec<Bytes> {
     // Inputs are shorter than a fragment.
     let payload = Bytes::from(input.repeat(16));
-    let splitter = Splitter::default();
-    splitter.negotiate(VERSION);
-    let whole = reassemble(splitter.split(Packet { id: 1, body: Some(Body::Payload(payload.clone())) }));
+    let whole = reassemble(split(Packet { id: 1, body: Some(Body::Payload(payload.clone())) }));
     assert_eq!(whole, [payload]);
 
     reassemble(std::iter::from_fn(|| Packet::decode_length_delimited(&mut input).ok()))

@@ -8,7 +8,7 @@ use super::node_id::NodeId;
 use super::notes::{self, Note, Notes};
 use super::tap::{Describe, Tap};
 use crate::lists::{List, MEMBERS_MAX, check_lists};
-use crate::{machine_version, runtime};
+use crate::runtime;
 
 const EXTENSION_BYTES_MAX: usize = 32 << 10;
 const DIFFERENT_GROUPS: &str = "the two nodes hold data of different groups that were bootstrapped under the same name: \
@@ -45,8 +45,8 @@ enum End {
 pub struct Handshake {
     pub cluster: String,
     pub protocol: &'static str,
-    /// The state-machine version.
-    pub version: u32,
+    /// See [`agora_machine::StateMachine::RULES`].
+    pub rules: u32,
     pub me: NodeId,
     pub hooks: Box<dyn Hooks>,
     pub notes: Notes,
@@ -61,7 +61,7 @@ impl Handshake {
         Hello {
             cluster: self.cluster.clone(),
             protocol: self.protocol.into(),
-            rules: self.version,
+            rules: self.rules,
             from: self.me.to_bits(),
             to: to as u64,
             extension: self.extension(to),
@@ -128,8 +128,6 @@ impl Handshake {
                 "this node runs {:?}, not {:?}: the cluster files differ",
                 self.protocol, hello.protocol
             ))
-        } else if hello.rules != self.version {
-            Err(machine_version::refusal(self.version, hello.rules))
         } else if hello.to != me as u64 {
             Err(format!("this node is member {me}, not {}: the cluster files differ", hello.to))
         } else if NodeId::from(hello.from).member() == me {
@@ -164,7 +162,7 @@ mod tests {
         Handshake {
             cluster: "ἀγορά".into(),
             protocol: "raft",
-            version: 7,
+            rules: 1,
             me: NodeId::new(id, 9),
             hooks: Box::new(Anyone),
             notes: Notes::default(),
@@ -178,7 +176,6 @@ mod tests {
         for (dialer, to, why) in [
             (Handshake { cluster: "other".into(), ..member(0) }, 1, "cluster \"ἀγορά\", not \"other\""),
             (Handshake { protocol: "broadcast", ..member(0) }, 1, "runs \"raft\""),
-            (Handshake { version: 8, ..member(0) }, 1, "version 7, but its caller has version 8"),
             (member(0), 2, "is member 1, not 2"),
             (member(1), 1, "has member id 1 itself"),
         ] {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agora_identity::Generation;
 use agora_net::HostPort;
-use agora_recorder::is_on;
+use agora_runtime::recorder::is_on;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::connection::SendQueue;
 use super::dial::{Lane, Packets, Replies};
-use super::framing::{ECHO, Reassembler, Splitter, VERSION};
+use super::framing::{ECHO, Reassembler, VERSION, split};
 use super::watchdog::Activity;
 
 /// Path MTU probes, which fill an Ethernet frame and a jumbo frame.
@@ -29,7 +29,6 @@ pub(super) struct Stream {
     urgent: mpsc::Sender<Packet>,
     replies: Replies,
     reassembler: Reassembler,
-    is_version_1: bool,
     sent: Arc<AtomicBool>,
     received: bool,
     keepalive_sent: Option<Instant>,
@@ -51,25 +50,24 @@ impl Stream {
         dial: impl FnOnce(Packets) -> BoxFuture<'static, Result<Replies, String>>,
     ) -> Result<(Stream, SendQueue, HelloReply), String> {
         let ((queue, queued), (urgent, bypassing)) = (SendQueue::new(), mpsc::channel(1));
-        let (splitter, sent) = (Splitter::default(), Arc::<AtomicBool>::default());
+        let sent = Arc::<AtomicBool>::default();
         let fragments = queued.flat_map({
-            let (splitter, sent) = (splitter.clone(), Arc::clone(&sent));
+            let sent = Arc::clone(&sent);
             move |packet| {
                 sent.store(true, Ordering::Relaxed);
-                stream::iter(splitter.split(packet))
+                stream::iter(split(packet))
             }
         });
         let rest = stream::select(ReceiverStream::new(bypassing), fragments);
         let mut replies = dial(stream::iter([packet(hello)]).chain(rest).boxed()).await?;
-        let Some(Packet { id, body: Some(Body::HelloReply(reply)) }) = replies.try_next().await? else {
-            return Err("the peer sent no handshake".into());
+        let Some(Packet { id: VERSION, body: Some(Body::HelloReply(reply)) }) = replies.try_next().await?
+        else {
+            return Err("the peer sent no handshake of this transport version".into());
         };
-        let (is_version_1, reassembler) = (!splitter.negotiate(id), Reassembler::default());
         let stream = Stream {
             urgent,
             replies,
-            reassembler,
-            is_version_1,
+            reassembler: Reassembler::default(),
             sent,
             received: false,
             keepalive_sent: None,
@@ -80,11 +78,9 @@ impl Stream {
 
     /// Waits until a packet of this size has crossed the path in both directions. Only before the queue is used.
     pub(super) async fn probe(&mut self, bytes: usize) -> Result<(), String> {
-        if !self.is_version_1 {
-            // If the stream has ended, reading it says why.
-            let _ = self.urgent.try_send(echo(bytes));
-            while self.next().await?.0 != ECHO {}
-        }
+        // If the stream has ended, reading it says why.
+        let _ = self.urgent.try_send(echo(bytes));
+        while self.next().await?.0 != ECHO {}
         Ok(())
     }
 
@@ -107,7 +103,7 @@ impl Stream {
     pub(super) fn send_keepalive(&mut self, lane: Lane, hello: impl FnOnce() -> Hello) {
         let now = *self.keepalive_sent.insert(Instant::now());
         let keepalive = match lane {
-            Lane::Bulk if !self.is_version_1 => echo(if now >= self.next_probe { PROBE_BYTES } else { 0 }),
+            Lane::Bulk => echo(if now >= self.next_probe { PROBE_BYTES } else { 0 }),
             _ => packet(hello()),
         };
         // One that can't be sent times out like any other.
@@ -128,7 +124,6 @@ impl Stream {
             sent: self.sent.swap(false, Ordering::Relaxed),
             received: std::mem::take(&mut self.received),
             keepalive_in_flight: self.keepalive_sent.is_some(),
-            hides_progress: self.is_version_1,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Where the transport tells the recorder of each payload. The protocols' hooks supply the words.
 
-use agora_recorder::{Label, To, is_on};
+use agora_runtime::recorder::{Label, To, is_on};
 use bytes::Bytes;
 
 use super::dial::Lane;
@@ -37,13 +37,17 @@ impl Tap {
         {
             let (Payload::Message(bytes) | Payload::Request(bytes, _) | Payload::Reply { reply: bytes, .. }) =
                 payload;
-            agora_recorder::sent(key(self.me, self.peer, id, bytes), Some(to(self.peer.member())), label);
+            agora_runtime::recorder::sent(
+                key(self.me, self.peer, id, bytes),
+                Some(to(self.peer.member())),
+                label,
+            );
         }
     }
 
     #[inline]
     pub(super) fn received(self, id: u64, payload: &Bytes) {
-        agora_recorder::received(|| key(self.peer, self.me, id, payload));
+        agora_runtime::recorder::received(|| key(self.peer, self.me, id, payload));
     }
 }
 
@@ -52,7 +56,7 @@ pub(super) fn dropped(describe: Describe, member: usize, payload: Payload<'_>, w
     if is_on()
         && let Some(label) = describe(payload)
     {
-        agora_recorder::dropped(to(member), label, why);
+        agora_runtime::recorder::dropped(to(member), label, why);
     }
 }
 

@@ -24,8 +24,6 @@ pub(super) struct Activity {
     pub(super) sent: bool,
     pub(super) received: bool,
     pub(super) keepalive_in_flight: bool,
-    /// Version 1 acknowledges no fragments, so a slow transfer looks like silence.
-    pub(super) hides_progress: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +82,6 @@ impl Watchdog {
             let is_urgent = any_silent || (is_bulk && activity.sent);
             lane.next_keepalive =
                 if is_urgent { Duration::ZERO } else { lane.next_keepalive.saturating_sub(TICK) };
-            let timeout = if is_bulk && activity.hides_progress { STALL_MAX } else { timeout };
             if lane.silence >= timeout && lane.waited >= failure_timeout {
                 Verdict::Stalled
             } else if activity.keepalive_in_flight || !lane.next_keepalive.is_zero() {
@@ -101,8 +98,7 @@ impl Watchdog {
 mod tests {
     use super::*;
 
-    const SILENT: Activity =
-        Activity { sent: true, received: false, keepalive_in_flight: true, hides_progress: false };
+    const SILENT: Activity = Activity { sent: true, received: false, keepalive_in_flight: true };
     const MOVING: Activity = Activity { received: true, ..SILENT };
 
     fn ticks_to_stall(watchdog: &mut Watchdog, activity: [Activity; 2]) -> Option<u32> {
@@ -112,10 +108,9 @@ mod tests {
 
     #[test]
     fn one_silent_lane_stalls_sooner_than_two_and_progress_never_does() {
-        let old_peer = Activity { hides_progress: true, ..SILENT };
-        let cases = [[MOVING, SILENT], [SILENT, MOVING], [SILENT; 2], [MOVING, old_peer], [MOVING; 2]];
+        let cases = [[MOVING, SILENT], [SILENT, MOVING], [SILENT; 2], [MOVING; 2]];
         let ticks = cases.map(|activity| ticks_to_stall(&mut Watchdog::default(), activity));
-        assert_eq!(ticks, [Some(6), Some(6), Some(24), Some(600), None]);
+        assert_eq!(ticks, [Some(6), Some(6), Some(24), None]);
     }
 
     #[test]

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use agora_machine::CorruptRecord;
-use agora_storage::StorageError;
-use agora_storage::internal::REMEDIES;
+use agora_storage::{REMEDIES, StorageError};
 
 /// An error of a replica.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -25,7 +24,6 @@ pub enum ReplicaError {
 
 impl ReplicaError {
     /// As [`StorageError::remedies`].
-    #[doc(hidden)]
     pub fn remedies(&self) -> &'static str {
         if let ReplicaError::Storage(error) = self { error.remedies() } else { REMEDIES }
     }

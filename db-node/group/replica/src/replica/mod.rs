@@ -224,7 +224,6 @@ impl Replica {
     }
 
     /// As [`Replica::open`], over a real or simulated disk.
-    #[doc(hidden)]
     pub fn over(kind: MachineKind, disk: Arc<dyn StateDisk>) -> Result<Self, ReplicaError> {
         let alarm = Alarm::default();
         let (store, machine) = Store::open(kind, Arc::clone(&disk), &alarm).inspect_err(|error| {
@@ -274,41 +273,34 @@ impl Replica {
     }
 
     /// Raised when a read of the history store fails.
-    #[doc(hidden)]
     pub fn alarm(&self) -> Alarm {
         self.core.alarm.clone()
     }
 
     /// Why its directory is marked as corrupt, if it is.
-    #[doc(hidden)]
     pub fn damage(&self) -> Option<String> {
         self.core.disk.files()?.damage()
     }
 
     /// Marks its directory as corrupt, for a loss that only the protocol can see.
-    #[doc(hidden)]
     pub fn note_damage(&self, what: &str) {
         self.core.disk.files().inspect(|files| files.note_damage(&self.core.disk.corrupt(what)));
     }
 
     /// A recent estimate of a snapshot's size, or 0 before the first. It never blocks.
-    #[doc(hidden)]
     pub fn snapshot_bytes(&self) -> u64 {
         self.core.snapshot_bytes.load(Ordering::Relaxed)
     }
 
-    #[doc(hidden)]
     pub fn kind(&self) -> MachineKind {
         self.core.kind
     }
 
-    #[doc(hidden)]
     pub fn clock(&self) -> &LogClock {
         &self.core.clock
     }
 
     /// The handle of this replica's group, and the queues from which the protocol takes its calls.
-    #[doc(hidden)]
     pub fn handle(
         &self,
         calls_max: usize,
@@ -324,7 +316,7 @@ impl Replica {
             let (position, state) = replica.snapshot();
             (index_of(position.as_deref()), state)
         });
-        let handle = GroupHandle::over(self.kind().check, command_queue, query_queue, status, checksum)
+        let handle = GroupHandle::new(self.kind().check, command_queue, query_queue, status, checksum)
             .with_stores(Arc::new(self.clone()));
         let (clock, news) = (self.clock().clone(), self.core.news.clone());
         (handle.with_state(clock, news, snapshot, publisher.diagnostics()), commands, queries)
@@ -344,13 +336,11 @@ impl Replica {
         self.lock().apply(batch, position)
     }
 
-    #[doc(hidden)]
     pub fn lock(&self) -> Applying<'_> {
         Applying { replica: self, state: self.core.state.write() }
     }
 
     /// The lock, if applying these commands would wait for neither the disk nor readers.
-    #[doc(hidden)]
     pub fn lock_inline<'a>(&self, mut commands: impl Iterator<Item = &'a Bytes>) -> Option<Applying<'_>> {
         let state = self.core.state.try_write().filter(|_| self.saver.thread.is_some())?;
         let is_ready = !state.poisoned
@@ -360,7 +350,6 @@ impl Replica {
     }
 
     /// Runs a chunk of queries, or returns `None` if that could block.
-    #[doc(hidden)]
     pub fn try_query(&self, local_now: Timestamp, queries: &[Query]) -> Option<Vec<Response>> {
         let state = self.core.state.try_read().filter(|state| !state.poisoned)?;
         let may_block = queries.iter().any(|query| state.machine.query_reads_history(&query.query));
@@ -368,7 +357,6 @@ impl Replica {
     }
 
     /// Answers queries until `has_time` is false or it would block. Returns the rest.
-    #[doc(hidden)]
     pub fn answer_now(
         &self,
         local_now: Timestamp,
@@ -386,7 +374,6 @@ impl Replica {
     }
 
     /// Answers all queries. Blocks.
-    #[doc(hidden)]
     pub fn answer(&self, local_now: Timestamp, queries: Vec<Query>) {
         // Respond only at the end, or each response would cost a wakeup and a socket write.
         let responses = catch_history_failure(|| {
@@ -458,7 +445,6 @@ impl Replica {
     }
 
     /// Builds a state beside this one, for [`Replica::install_loaded`].
-    #[doc(hidden)]
     pub fn load<E: ToString>(
         &self,
         records: impl Iterator<Item = Result<Record, E>>,
@@ -467,7 +453,6 @@ impl Replica {
     }
 
     /// As [`Replica::install`], with a state that was loaded already, and has not changed since.
-    #[doc(hidden)]
     pub fn install_loaded(&self, mut state: LoadedState, position: Vec<u8>) -> Result<(), ReplicaError> {
         let mut store = self.core.store.lock();
         store.install(&mut state, &position)?;
@@ -504,7 +489,6 @@ impl Replica {
     }
 
     /// The index that a checksum waits for. Callers of `apply` must end a batch there.
-    #[doc(hidden)]
     pub fn awaited(&self) -> Option<u64> {
         self.core.awaited.lock().as_ref().map(|awaited| awaited.index)
     }
@@ -649,7 +633,9 @@ mod tests {
 
     #[test]
     fn what_may_read_history_never_runs_inline() {
-        use agora_proto::product::{Command, GetTotals, ListSold, Query as Question, Sweep, command, query};
+        use agora_proto::v1::product::{
+            Command, GetTotals, ListSold, Query as Question, Sweep, command, query,
+        };
         use prost::Message;
 
         let root = tempfile::tempdir().unwrap();

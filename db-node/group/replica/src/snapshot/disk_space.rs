@@ -52,7 +52,7 @@ impl DiskSpace {
 
 #[cfg(test)]
 mod tests {
-    use agora_storage::internal::check_room;
+    use agora_storage::check_room;
 
     use super::*;
 

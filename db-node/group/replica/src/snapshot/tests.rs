@@ -123,11 +123,11 @@ async fn progress_follows_the_transfer_and_the_install_and_then_ends() {
 }
 
 #[test]
-fn only_this_builds_replies_open_the_window_and_older_builds_can_read_them() {
+fn a_reply_opens_the_window_of_the_last_release() {
     use prost::Message;
 
     let chunk = Some(Chunk { records: vec![7; 300].into(), ..Chunk::default() });
     let reply = agora_proto::broadcast::FetchChunkReply { chunk, ..Default::default() };
-    assert!(transfer::is_pipelined(&encode_reply(&reply)) && !transfer::is_pipelined(&reply.encode_to_vec()));
+    assert!(agora_proto::snapshot::Capabilities::decode(encode_reply(&reply)).unwrap().pipelined);
     assert_eq!(Message::decode(encode_reply(&reply)), Ok(reply));
 }

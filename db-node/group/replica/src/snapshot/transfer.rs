@@ -21,15 +21,11 @@ const DELAY_TARGET: Duration = Duration::from_millis(100);
 
 type Reply = Shared<BoxFuture<'static, Result<Bytes, LinkError>>>;
 
-/// Encodes a reply in a transfer, and announces that this build takes a window of requests.
+/// Encodes a reply in a transfer. Without the capability, the last release would keep only one request in flight.
 pub fn encode_reply(reply: &impl Message) -> Bytes {
     let mut bytes = reply.encode_to_vec();
     bytes.extend(Capabilities { pipelined: true }.encode_to_vec());
     bytes.into()
-}
-
-pub(super) fn is_pipelined(reply: &[u8]) -> bool {
-    Capabilities::decode(reply).is_ok_and(|peer| peer.pipelined)
 }
 
 /// Requests in flight to one peer, which gets them in order.
@@ -40,7 +36,6 @@ pub struct Window {
     /// A request without a reply waits to be sent again.
     in_flight: VecDeque<(Bytes, Option<(Instant, Reply)>)>,
     size: usize,
-    is_pipelined: bool,
     fastest: Duration,
 }
 
@@ -48,11 +43,11 @@ impl Window {
     /// A window of one request. See [`exchange`] for the arguments.
     pub fn new(links: Links, peer: NodeId, outage_max: Duration) -> Window {
         let (in_flight, fastest) = (VecDeque::new(), 2 * DELAY_TARGET);
-        Window { links, peer, outage_max, in_flight, size: 1, is_pipelined: false, fastest }
+        Window { links, peer, outage_max, in_flight, size: 1, fastest }
     }
 
     pub fn has_room(&self) -> bool {
-        self.in_flight.len() < if self.is_pipelined { self.size } else { 1 }
+        self.in_flight.len() < self.size
     }
 
     pub fn send(&mut self, request: Bytes) {
@@ -66,12 +61,8 @@ impl Window {
         self.in_flight.push_back((request, sent.map(|reply| (Instant::now(), reply.boxed().shared()))));
     }
 
-    /// The reply to the oldest request, if there is one. It tells whether the window may grow.
+    /// The reply to the oldest request, if there is one.
     pub async fn reply(&mut self) -> Option<Result<Bytes, LinkError>> {
-        Some(self.next_reply().await?.inspect(|reply| self.is_pipelined = is_pipelined(reply)))
-    }
-
-    async fn next_reply(&mut self) -> Option<Result<Bytes, LinkError>> {
         let (request, sent) = self.in_flight.pop_front()?;
         if let Some((sent_at, reply)) = sent {
             match timeout(RESUME_WITHIN, reply).await {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use agora_recorder::{Class, Label, label};
+use agora_runtime::recorder::{Class, Label, label};
 use agora_storage::{LogBatch, StorageError};
 
 use super::batch::{Batch, Outcome, Queue, Write};
@@ -71,11 +71,11 @@ fn run(log: &dyn LogDisk, health: &DiskHealth, queued: &Receiver<Box<dyn Write>>
 
 /// A panic becomes an error, or the callers would wait forever.
 fn write_and_sync(log: &dyn LogDisk, batch: LogBatch) -> Outcome {
-    let traced = agora_recorder::is_on().then(|| (Instant::now(), describe(&batch)));
+    let traced = agora_runtime::recorder::is_on().then(|| (Instant::now(), describe(&batch)));
     let written = catch_unwind(AssertUnwindSafe(|| log.write(batch).and_then(|()| log.sync())));
     written.unwrap_or_else(|_| Err(panicked()))?;
     if let Some((began, label)) = traced {
-        agora_recorder::local(began.elapsed(), || label);
+        agora_runtime::recorder::local(began.elapsed(), || label);
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ impl Building {
     }
 
     /// Queues a change, unless the thread has finished or the backlog is full.
-    pub fn defer(&self, change: Change, item: &Item, details: Option<&Details>) -> bool {
+    pub(crate) fn defer(&self, change: Change, item: &Item, details: Option<&Details>) -> bool {
         !self.is_finished()
             && self.backlog.try_send(Box::new((change, item.clone(), details.cloned()))).is_ok()
     }

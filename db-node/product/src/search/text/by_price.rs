@@ -22,7 +22,7 @@ const STEPS_MAX: usize = 262_144;
 
 impl Corpus<'_> {
     /// A page, and a cursor if there may be more. Equal prices are ordered by creation, in the same direction.
-    pub fn find_by_price(
+    pub(crate) fn find_by_price(
         self,
         query: &TextQuery,
         order: Order,

@@ -48,7 +48,7 @@ impl TextIndex {
     }
 
     /// Whether [`TextIndex::lists`] would wait for the thread.
-    pub fn is_building(&self) -> bool {
+    pub(crate) fn is_building(&self) -> bool {
         self.lists.get().is_none() && self.building().as_ref().is_some_and(|it| !it.is_finished())
     }
 
@@ -88,7 +88,6 @@ mod tests {
 
     use agora_machine::{StateMachine, Timestamp};
     use agora_proto::common::{Idempotency, ItemId};
-    use agora_proto::message;
     use agora_proto::v1::product::{
         Command, Condition, Query, RegisterItem, RemoveItem, Search, Sort, SortedSearch, TextSearch, command,
         query, sorted_search,
@@ -101,7 +100,7 @@ mod tests {
 
     fn execute(db: &mut ProductDb, body: command::Body) {
         let idempotency = Some(Idempotency::new("test", format!("{body:?}").as_bytes(), &[]));
-        db.apply(Timestamp(1), &message!(Command { idempotency, body: Some(body) }).encode_to_vec());
+        db.apply(Timestamp(1), &Command { idempotency, body: Some(body) }.encode_to_vec());
     }
 
     fn register(db: &mut ProductDb, numbers: std::ops::Range<u64>) {
@@ -186,7 +185,7 @@ mod tests {
     fn only_queries_that_need_the_index_are_premature_while_it_is_built() {
         let sorted = |sort: Sort| {
             let search = Some(sorted_search::Search::Keywords(Search::default()));
-            query::Body::SortedSearch(message!(SortedSearch { search, sort: sort.into() }))
+            query::Body::SortedSearch(SortedSearch { search, sort: sort.into(), ..Default::default() })
         };
         let queries = [
             query::Body::Search(Search::default()),

@@ -166,7 +166,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Short lists go first, since they often rule a segment out.
-    pub fn optimize(&mut self) {
+    pub(crate) fn optimize(&mut self) {
         self.clauses.sort_by_cached_key(|any| any.iter().map(|list| list.len()).sum::<u64>());
     }
 

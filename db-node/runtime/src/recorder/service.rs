@@ -1,0 +1,50 @@
+//! The recorder's gRPC service. The server that mounts it checks the caller's certificate.
+
+use agora_net::CertRole;
+use agora_net::grpc::{self, Diverted, Grpc};
+use agora_proto::trace::lose_request::What;
+use agora_proto::trace::recorder_server::{Recorder, RecorderServer};
+use agora_proto::trace::{Batch, FollowRequest, LoseReply, LoseRequest};
+use futures::stream::{self, BoxStream, StreamExt};
+use tonic::{Request, Response, Status};
+
+use crate::recorder::followers::{FOLLOWERS_MAX, Follower};
+use crate::recorder::loss::{self, PERCENT_MAX};
+
+/// The service of this process's recorder.
+pub fn service() -> RecorderServer<impl Recorder> {
+    RecorderServer::new(Service)
+}
+
+struct Service;
+
+#[tonic::async_trait]
+impl Recorder for Service {
+    type FollowStream = BoxStream<'static, Result<Batch, Status>>;
+
+    async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
+        let greeting = Follower::greeting();
+        let follower = Follower::join(request.get_ref())
+            .ok_or_else(|| Status::resource_exhausted(format!("{FOLLOWERS_MAX} others are tracing it")))?;
+        let batches = stream::unfold(follower, async |follower| Some((follower.next().await, follower)));
+        Ok(Response::new(stream::iter([greeting]).chain(batches).map(Ok).boxed()))
+    }
+
+    async fn lose(&self, request: Request<LoseRequest>) -> Result<Response<LoseReply>, Status> {
+        let what = request.into_inner().what;
+        if matches!(what, Some(What::Percent(percent)) if percent > PERCENT_MAX) {
+            return Err(Status::invalid_argument(format!("the most loss is {PERCENT_MAX} %")));
+        }
+        loss::request(what.filter(|what| !matches!(what, What::Percent(0) | What::NextSequence(false))));
+        Ok(Response::new(LoseReply::default()))
+    }
+}
+
+/// Serves nothing but the recorder, to the operator, until the process exits.
+pub async fn serve(
+    connections: tokio::sync::mpsc::UnboundedReceiver<Diverted>,
+) -> Result<(), tonic::transport::Error> {
+    let routes = tonic::service::Routes::new(service()).into_axum_router();
+    let routes = grpc::guard(routes, std::sync::Arc::new(|caller, _| caller.require(&[CertRole::Admin])));
+    Grpc::diverted(connections).serve(routes, tokio_util::sync::CancellationToken::new()).await
+}
