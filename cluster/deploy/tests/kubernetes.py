@@ -17,7 +17,7 @@ from kubelet import Kubelet
 from load import Load, check_audit
 from network import Container, Interface, Mount, Network
 
-RELEASED = "97b8a18"
+RELEASED = "407d57e"
 GROUPS = ("customer", "product", "financial")
 MIN_READY_SECONDS = 5
 # The rollout looks every five seconds.
@@ -96,7 +96,8 @@ def install(shop: Shop, steps: list[str]) -> Load:
     if "upgrade" in steps:
         archive = f"git -C '{REPOSITORY}' archive {RELEASED}:cluster/deploy/helm"
         shell(f"mkdir ~/released; {archive} | tar -xC ~/released")
-        shell(f"helm install agora ~/released -n shop --set image=previous {SMALL}")
+        values = "image=previous,components.financial.replicas=1"
+        shell(f"helm install agora ~/released -n shop --set {values} {SMALL}")
     else:
         shell(f"{documented(INSTALL)} {SMALL}")
     shop.wait_healthy()
@@ -116,11 +117,6 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
         worker.pod.interface.drop_packets(except_port=9100)
     until("two nodes are unready", lambda: not any(worker.ready_since for worker in cut))
     before = shop.uids("product")
-    for group in ("customer", "financial"):
-        with refused(f"upgrade first, and change components.{group}.replicas"):
-            shell(f"{UPGRADE} --set image=REGISTRY/agora,components.{group}.replicas=4")
-    with refused("upgrade first, and turn the shop settings on"):
-        shell(f"{UPGRADE} --set image=REGISTRY/agora,shop.publicCatalog=true")
     with shop.safe_rollout():
         shell(f"{UPGRADE} --set image=REGISTRY/agora")
         until("the other groups are updated", lambda: shop.is_updated("customer", "financial"), 600)

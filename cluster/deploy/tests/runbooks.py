@@ -260,7 +260,7 @@ def scenario(fleet: Fleet, steps: Sequence[Callable[[Fleet, Load], None]]) -> No
 
 def main() -> None:
     parser, names = argparse.ArgumentParser(description=__doc__), [*STEPS, "upgrade"]
-    parser.add_argument("--previous", type=Path, help="the `agora` of 97b8a18 [default: the same build]")
+    parser.add_argument("--previous", type=Path, help="the `agora` to upgrade from [default: the same]")
     parser.add_argument("--only", action="append", choices=names, help="run this step; may repeat")
     arguments = parser.parse_args()
     previous, chosen = arguments.previous, arguments.only or names
@@ -271,7 +271,7 @@ def main() -> None:
         if steps := [step for name, step in STEPS.items() if name in chosen]:
             scenario(Fleet(network, network.program), steps)
         if "upgrade" in chosen:
-            fleet = Fleet(network, previous or network.program, "" if previous else "--financial 1")
+            fleet = Fleet(network, previous or network.program, "--financial 1")
             scenario(fleet, [upgrade, move_a_ledger_of_one, grow_the_ledger])
 
 

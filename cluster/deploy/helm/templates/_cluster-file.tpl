@@ -6,7 +6,7 @@ accounts.min_password_length = {{ int .Values.minPasswordLength }}
 {{- include "agora.shop" . }}
 {{- end }}
 
-{{/* Only the settings that differ from the defaults, since older images refuse these keys. */}}
+{{/* Only the settings that differ from the defaults. */}}
 {{- define "agora.shop" -}}
 {{- $installed := include "agora.installedFile" . }}
 {{- range list "publicCatalog" "feedbackNeedsPurchase" }}

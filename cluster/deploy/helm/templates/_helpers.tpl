@@ -26,13 +26,6 @@ app.kubernetes.io/component: {{ last . }}
 {{- regexFindAll (printf "(?m)^name = \"%s-%s-[0-9]+\"$" $release.Name (last .)) $file -1 | len }}
 {{- end }}
 
-{{/* Not empty if a group's installed StatefulSet is that of chart 0.1.0. */}}
-{{- define "agora.isFromFirstChart" -}}
-{{- $release := (first .).Release }}
-{{- $set := lookup "apps/v1" "StatefulSet" $release.Namespace (printf "%s-%s" $release.Name (last .)) }}
-{{- if dig "spec" "updateStrategy" "rollingUpdate" nil $set }}true{{ end }}
-{{- end }}
-
 {{- define "agora.podSecurity" -}}
 enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}

@@ -1,8 +1,5 @@
 {{/* Refuses values that are invalid, or that would break the installed release. Renders nothing. */}}
 {{- if gt (len .Release.Name) 40 }}{{ fail "the release name may have 40 characters at most" }}{{ end }}
-{{- if and (include "agora.shop" .) (include "agora.isFromFirstChart" (list . "customer")) }}
-{{- fail "upgrade first, and turn the shop settings on once all pods run the new image" }}
-{{- end }}
 {{- range $component, $values := .Values.components }}
 {{- $most := get (dict "customer" 9 "product" 9 "financial" 9 "seller" 99 "buyer" 99) $component }}
 {{- if not $most }}{{ fail (printf "there is no component %s" $component) }}{{ end }}
@@ -11,10 +8,6 @@
 {{- fail (printf "components.%s.replicas must be 1 to %d" $component $most) }}
 {{- end }}
 {{- $installed := include "agora.installedReplicas" (list $ $component) | int }}
-{{- $isFixed := and (has $component (list "customer" "financial")) (include "agora.isFromFirstChart" (list $ $component)) }}
-{{- if and $isFixed (ne $replicas $installed) }}
-{{- fail (printf "upgrade first, and change components.%s.replicas from %d once all pods run the new image" $component $installed) }}
-{{- end }}
 
 {{- /* A removed member is not ready. */}}
 {{- if $values.storage }}
