@@ -25,6 +25,7 @@ const MANUAL: &[(&str, &str)] = pages![
     "console",
     "course",
     "deployment",
+    "disks",
     "events",
     "glossary",
     "guarantees",

@@ -1,4 +1,4 @@
-//! A damaged node replaces its own data. `docs/storage.md` says why that never makes things worse.
+//! A damaged node replaces its own data. `docs/disks.md` says why that never makes things worse.
 //!
 //! 1. `ask`: it asks its peers for the group's grant, and those that are sound back it in the log (`backer`).
 //! 2. `supervisor`: it ends its run, sets its data aside, and starts again empty.
