@@ -198,7 +198,7 @@ impl Subject {
     pub(crate) fn ended_badly(&self, name: &str) -> Option<Exit> {
         let Subject::Own(cluster) = self else { return None };
         match *cluster.watch(name).ok()?.borrow() {
-            Life::Down { how, .. } if !how.is_in_good_order() => Some(how),
+            Life::Down { how, .. } if !how.is_graceful() => Some(how),
             _ => None,
         }
     }
@@ -267,7 +267,7 @@ fn bad_exit(name: &str, before: &Life, after: &Life) -> Option<String> {
         // A fault stopped it and its restart failed, which the fault phase reports.
         (Life::Down { wanted: Wanted::Yes, .. }, _) => None,
         (_, Life::Down { how, wanted: Wanted::No }) => Some(unexpected_exit(name, &how.to_string())),
-        (_, Life::Down { how, .. }) if !how.is_in_good_order() => {
+        (_, Life::Down { how, .. }) if !how.is_graceful() => {
             Some(format!("{name} did not shut down gracefully: {how}"))
         }
         _ => None,

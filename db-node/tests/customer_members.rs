@@ -17,20 +17,20 @@ use tonic::transport::Channel;
 use crate::nodes::accounts::{Writers, buyer, create_buyer};
 use crate::nodes::{Nodes, deadline};
 
-/// The file has `all` customer nodes. The first `founders` run, with a file that lists only them.
+/// The file has `all` customer nodes. The first `initial_members` run, with a file that lists only them.
 async fn start(
     all: usize,
-    founders: usize,
+    initial_members: usize,
     change: impl FnOnce(&mut ClusterConfig),
 ) -> (Nodes, ClusterConfig) {
     let mut nodes = Nodes::with(all, 1, change);
     let mut first = nodes.file.clone();
-    first.customer.truncate(founders);
+    first.customer.truncate(initial_members);
     for Endpoint { name, .. } in &first.customer {
         nodes.set_cluster_file(name, &first);
         nodes.start(Role::Customer, name);
     }
-    for id in 0..founders {
+    for id in 0..initial_members {
         until(&nodes, id, "ready", |status| status.ready).await;
     }
     (nodes, first)

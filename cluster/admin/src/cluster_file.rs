@@ -42,7 +42,7 @@ pub(crate) async fn lock(path: &Path) -> Result<File, ClusterError> {
     let deadline = Instant::now() + LOCK_TIMEOUT;
     while matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
         if Instant::now() >= deadline {
-            return Err(ClusterError::ChangeUnderWay);
+            return Err(ClusterError::ChangeInFlight);
         }
         sleep(LOCK_INTERVAL).await;
     }

@@ -235,7 +235,7 @@ pub enum ClusterError {
     },
     /// Another membership change is in progress.
     #[error("another membership change is in progress; retry when it has finished")]
-    ChangeUnderWay,
+    ChangeInFlight,
     /// The data directory records membership changes of another cluster, which would be lost.
     #[error(
         "{path} belongs to the cluster \"{kept}\" and records membership changes; for \"{given}\" choose \

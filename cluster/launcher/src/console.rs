@@ -70,7 +70,7 @@ impl Launcher for Cluster {
 
     async fn corrupt(&self, name: &str) -> anyhow::Result<()> {
         // Two concurrent faults could each count the other's node towards a quorum.
-        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeInFlight)?;
         let (process, path) = (self.named(name)?, self.config().data_of(name).join("identity"));
         ensure!(process.spec.role.is_group(), "{name} stores no data");
         let checked = self.check_quorum_without(name, process.spec.role).await;

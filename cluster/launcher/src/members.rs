@@ -60,7 +60,7 @@ impl Cluster {
         within: Duration,
     ) -> Result<String, ClusterError> {
         check_changeable(role)?;
-        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeInFlight)?;
         let until = Instant::now() + within;
         let (config, group) = (self.config(), self.group(role));
         let known = group.known_members().await;
@@ -135,7 +135,7 @@ impl Cluster {
     /// It is not a member of a group or the group refuses, and nothing has changed; or the group does not decide
     /// in time.
     pub async fn remove_node(&self, name: &str) -> Result<Removed, ClusterError> {
-        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeInFlight)?;
         let config = self.config();
         // A member may be missing from every remaining cluster file.
         let find = async |name: &str| find_member(&self.inner.prober, &config, name).await;

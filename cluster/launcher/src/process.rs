@@ -415,7 +415,7 @@ impl Exit {
     }
 
     /// Whether the shutdown was graceful: code 0, or SIGTERM before the handler was installed.
-    pub fn is_in_good_order(self) -> bool {
+    pub fn is_graceful(self) -> bool {
         self == Exit::Code(0) || self == Exit::Signal(Signal::SIGTERM as i32)
     }
 }

@@ -108,7 +108,7 @@ impl Cluster {
         to: &HostPort,
         within: Duration,
     ) -> Result<Moved, ClusterError> {
-        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeInFlight)?;
         let place = if addresses::is_local(to) { Place::Here } else { Place::Elsewhere };
         if place == Place::Here {
             addresses::check_free([(name.as_str(), to.clone())].into_iter()).await?;

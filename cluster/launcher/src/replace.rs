@@ -24,7 +24,7 @@ impl Cluster {
     /// - It can't be started, or `within` elapses without progress of its snapshot.
     pub async fn replace_node(&self, name: &str, within: Duration) -> Result<String, ClusterError> {
         // Two concurrent replacements could each count the other's node towards a quorum.
-        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeUnderWay)?;
+        let _change_guard = self.inner.changing.try_lock().map_err(|_| ClusterError::ChangeInFlight)?;
         let process = self.named(&self.resolve_stopped(name).await?)?;
         let name = process.spec.name.clone();
         let role = process.spec.role;

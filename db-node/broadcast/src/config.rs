@@ -102,9 +102,9 @@ pub struct Timing {
     /// Failure-detection timeout at startup, for peers not yet heard from.
     pub first_contact: Duration,
     /// How long an owner may leave requests unassigned before it is blamed for stalling its slot.
-    pub hold_up: Duration,
+    pub stall_timeout: Duration,
     /// Mean turn latency above which an owner is excluded, if it is also much slower than the others. Should
-    /// be several times a turn's latency under load, and far below `hold_up`.
+    /// be several times a turn's latency under load, and far below `stall_timeout`.
     pub slow_turn: Duration,
     /// Write latency above which a disk is unhealthy.
     pub slow_disk: Duration,
@@ -122,13 +122,13 @@ pub struct Timing {
     /// How long a member must stay caught up before it asks to join the roster.
     pub join_delay: Duration,
     /// Initial backoff before an excluded member is readmitted. Doubles with each exclusion.
-    pub put_out: Duration,
+    pub excluded: Duration,
     /// Maximum readmission backoff. The backoff resets after this long without an exclusion.
     pub put_out_most: Duration,
     /// Retry interval for snapshot requests.
     pub snapshot_retry: Duration,
     /// How long the log is retained for a snapshot's recipient that makes no progress.
-    pub hold_log: Duration,
+    pub log_retention: Duration,
 }
 
 /// The error for an invalid member id or group size.
@@ -219,7 +219,7 @@ impl Timing {
             heartbeat,
             silence,
             first_contact: local.first_contact.max(silence),
-            hold_up: local.hold_up.max(silence),
+            stall_timeout: local.stall_timeout.max(silence),
             read_timeout: local.read_timeout.max(2 * silence),
             ask_delay: local.ask_delay + rtt,
             ask_delay_most: local.ask_delay_most + rtt,
@@ -242,7 +242,7 @@ impl Timing {
     /// Minimum latency of a slow owner, in percent of the others' median. A slow owner also makes its
     /// successor look late, but by less.
     pub(crate) const SLOW_PERCENT: u32 = 200;
-    /// A slow owner's initial readmission backoff, as a multiple of `put_out`.
+    /// A slow owner's initial readmission backoff, as a multiple of `excluded`.
     pub(crate) const SLOW_BACKOFF_FACTOR: u32 = 8;
 }
 
@@ -261,7 +261,7 @@ impl Default for Timing {
             silence: ms(600),
             lost_grace: ms(20),
             first_contact: ms(700),
-            hold_up: ms(500),
+            stall_timeout: ms(500),
             slow_turn: ms(5),
             slow_disk: ms(1000),
             clock_skew: ms(1000),
@@ -270,10 +270,10 @@ impl Default for Timing {
             promise_grace: ms(20),
             change_timeout: ms(200),
             join_delay: ms(100),
-            put_out: ms(500),
+            excluded: ms(500),
             put_out_most: ms(30_000),
             snapshot_retry: ms(5000),
-            hold_log: ms(600_000),
+            log_retention: ms(600_000),
         }
     }
 }

@@ -64,7 +64,7 @@ impl Base {
     #[must_use]
     pub fn founded(members: MemberList) -> Base {
         let members = Arc::new(members);
-        Base { slot: Slot(0), epoch: Epoch::FOUNDING, time_ms: 0, sequenced: BTreeMap::new(), members }
+        Base { slot: Slot(0), epoch: Epoch::BOOTSTRAP, time_ms: 0, sequenced: BTreeMap::new(), members }
     }
 }
 

@@ -100,7 +100,7 @@ impl FromIterator<MemberId> for MemberSet {
 
 impl Epoch {
     /// A group's first epoch.
-    pub const FOUNDING: Epoch = Epoch { counter: 1, coordinator: MemberId(0) };
+    pub const BOOTSTRAP: Epoch = Epoch { counter: 1, coordinator: MemberId(0) };
 }
 
 impl Incarnation {

@@ -178,7 +178,7 @@ impl Group {
         let preferred = match (attempts.kind, self.commands) {
             (Kind::Command, Commands::ToTheLeader) => self.leader.index(),
             // A leader's state is hardly ever stale, so this bug would rarely show there.
-            (Kind::Query, _) if agora_sabotage::breaks(agora_sabotage::Promise::FreshReads) => None,
+            (Kind::Query, _) if agora_sabotage::breaks(agora_sabotage::Guarantee::FreshReads) => None,
             (Kind::Query, Commands::ToTheLeader) if self.in_flight() <= LEADER_READS_MAX => {
                 self.leader.index()
             }

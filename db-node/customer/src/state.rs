@@ -1,7 +1,7 @@
 //! The state: its tables, their ids on disk, and loading.
 
 use agora_machine::{
-    ANSWERS_BYTES_MAX, Answers, AnswersLoader, CorruptRecord, History, Record, System, Table, TableId,
+    CorruptRecord, DEDUP_BYTES_MAX, DedupLoader, DedupTable, History, Record, System, Table, TableId,
     Timestamp,
 };
 
@@ -47,7 +47,7 @@ pub const PERSONAL_HISTORY: [TableId; 2] = [ANSWERS, ADDRESSES];
 #[derive(Clone, Debug)]
 pub struct CustomerDb {
     pub(crate) clock: Clock,
-    pub(crate) answers: Answers,
+    pub(crate) answers: DedupTable,
     pub(crate) accounts: Accounts,
     pub(crate) sessions: Sessions,
     pub(crate) carts: Carts,
@@ -63,7 +63,7 @@ pub struct CustomerDb {
 
 impl Default for CustomerDb {
     fn default() -> Self {
-        CustomerDb::with_answers_bytes_max(ANSWERS_BYTES_MAX)
+        CustomerDb::with_answers_bytes_max(DEDUP_BYTES_MAX)
     }
 }
 
@@ -75,7 +75,7 @@ impl CustomerDb {
     fn new(max: u64, history: &History) -> Self {
         CustomerDb {
             clock: Clock::new(CLOCK),
-            answers: Answers::new(ANSWERS, max),
+            answers: DedupTable::new(ANSWERS, max),
             accounts: Accounts::new(ACCOUNTS),
             sessions: Sessions::new(SESSIONS),
             carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS, CART_LOCKS),
@@ -100,8 +100,8 @@ impl CustomerDb {
         records: impl Iterator<Item = Record>,
         history: &History,
     ) -> Result<Self, CorruptRecord> {
-        let mut state = CustomerDb::new(ANSWERS_BYTES_MAX, history);
-        let mut answers = AnswersLoader::with_history(ANSWERS, ANSWERS_BYTES_MAX, history);
+        let mut state = CustomerDb::new(DEDUP_BYTES_MAX, history);
+        let mut answers = DedupLoader::with_history(ANSWERS, DEDUP_BYTES_MAX, history);
         for record in records {
             if record.table()? == ANSWERS { answers.load(&record)? } else { state.load_record(&record)? }
         }

@@ -21,15 +21,15 @@ use crate::record::{
 };
 
 /// A mostly immutable row, whose mutable fields are stored as a delta.
-pub trait Amendable: Clone + PartialEq + Serialize + DeserializeOwned {
+pub trait HasDelta: Clone + PartialEq + Serialize + DeserializeOwned {
     /// The delta: all mutable fields.
-    type Amendment: Serialize + DeserializeOwned;
+    type Delta: Serialize + DeserializeOwned;
 
     /// Returns the mutable fields.
-    fn amendment(&self) -> Self::Amendment;
+    fn delta(&self) -> Self::Delta;
 
     /// Overwrites the mutable fields.
-    fn amend(&mut self, amendment: Self::Amendment);
+    fn apply_delta(&mut self, delta: Self::Delta);
 }
 
 /// A [`DenseMap`] with a journal of its writes, which grows until [`DenseTable::take_changes`]. A clone
@@ -51,7 +51,7 @@ impl<K, V> Deref for DenseTable<K, V> {
 impl<K, V> DenseTable<K, V>
 where
     K: Serial + Eq + Serialize + DeserializeOwned + Send + 'static,
-    V: Amendable,
+    V: HasDelta,
 {
     /// An empty table. The ids are part of the format on disk, and unique within a state machine.
     pub fn new(id: TableId, deltas: TableId) -> Self {
@@ -80,7 +80,7 @@ where
         let before = cfg!(debug_assertions).then(|| row.clone());
         let changed = change(row);
         if let Some(mut amended) = before {
-            amended.amend(row.amendment());
+            amended.apply_delta(row.delta());
             assert!(amended == *row, "an update changed a field outside the delta");
         }
         self.journal.push_update(*key, row);
@@ -128,7 +128,7 @@ where
     pub fn load_amendment(&mut self, record: &Record) -> Result<(), CorruptRecord> {
         let row = self.rows.get_mut(&decode_key(record)?);
         let row = row.ok_or_else(|| record.corrupt("a delta for a missing row"))?;
-        row.amend(decode(&record.value).map_err(|why| record.corrupt(why))?);
+        row.apply_delta(decode(&record.value).map_err(|why| record.corrupt(why))?);
         Ok(())
     }
 }
@@ -163,13 +163,13 @@ impl<K: Eq> Journal<K> {
         self.keys.push((key, kind, self.values.len() - start));
     }
 
-    fn push_update(&mut self, key: K, row: &impl Amendable) {
+    fn push_update(&mut self, key: K, row: &impl HasDelta) {
         // Coalesce, since a command often writes its row in several steps.
         let last = self.keys.pop_if(|(last, ..)| *last == key);
         self.values.truncate(self.values.len() - last.as_ref().map_or(0, |(.., length)| *length));
         match last {
             Some((_, ChangeKind::Row, _)) => self.push(key, ChangeKind::Row, row),
-            _ => self.push(key, ChangeKind::Delta, &row.amendment()),
+            _ => self.push(key, ChangeKind::Delta, &row.delta()),
         }
     }
 
@@ -216,15 +216,15 @@ mod tests {
     /// Only the second field is mutable.
     type Pair = (u8, u64);
 
-    impl Amendable for Pair {
-        type Amendment = u64;
+    impl HasDelta for Pair {
+        type Delta = u64;
 
-        fn amendment(&self) -> u64 {
+        fn delta(&self) -> u64 {
             self.1
         }
 
-        fn amend(&mut self, amendment: u64) {
-            self.1 = amendment;
+        fn apply_delta(&mut self, delta: u64) {
+            self.1 = delta;
         }
     }
 

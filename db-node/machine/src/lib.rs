@@ -23,9 +23,9 @@ mod time;
 
 pub use changes::{Change, Changes, WriteChange};
 pub use declaration::{CommandRow, OnFullDisk, QueryRow, Reads, Sender};
-pub use dedup::{ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, Answers, AnswersLoader};
+pub use dedup::{ANSWER_OVERHEAD_BYTES, DEDUP_BYTES_MAX, DedupLoader, DedupTable};
 pub use dense_map::{DenseMap, Serial};
-pub use dense_table::{Amendable, DenseTable};
+pub use dense_table::{DenseTable, HasDelta};
 pub use history::{
     History, HistoryQueue, HistoryRows, HistoryStore, HistoryTable, HistoryView, MemoryHistory, Order,
 };

@@ -5,7 +5,7 @@
 
 use std::iter::from_fn;
 
-use agora_machine::{ANSWERS_BYTES_MAX, AnswersLoader, CorruptRecord, History, HistoryTable, Record, System};
+use agora_machine::{CorruptRecord, DEDUP_BYTES_MAX, DedupLoader, History, HistoryTable, Record, System};
 
 use crate::by_seller::BySeller;
 use crate::duplicates::Duplicates;
@@ -14,12 +14,12 @@ use crate::state::{ProductDb, table};
 
 /// The records must be in key order, as in a snapshot or a store.
 pub fn load(records: impl Iterator<Item = Record>, history: &History) -> Result<ProductDb, CorruptRecord> {
-    let (mut db, mut records) = (ProductDb::new(ANSWERS_BYTES_MAX, history), records.peekable());
+    let (mut db, mut records) = (ProductDb::new(DEDUP_BYTES_MAX, history), records.peekable());
     db.load_records(from_fn(|| {
         records.next_if(|record| !record.table().is_ok_and(|id| id >= table::ANSWERS))
     }))?;
     // Drain the records before building indexes, so that the store frees its read buffers first.
-    let mut answers = AnswersLoader::with_history(table::ANSWERS, ANSWERS_BYTES_MAX, history);
+    let mut answers = DedupLoader::with_history(table::ANSWERS, DEDUP_BYTES_MAX, history);
     for record in records {
         match record.table()? {
             table::ANSWERS => answers.load(&record)?,

@@ -3,7 +3,7 @@
 use std::iter::{from_fn, once};
 
 use agora_machine::{
-    ANSWERS_BYTES_MAX, Answers, Changes, CorruptRecord, DenseTable, History, HistoryTable, Record, System,
+    Changes, CorruptRecord, DEDUP_BYTES_MAX, DedupTable, DenseTable, History, HistoryTable, Record, System,
     Table, TableId,
 };
 use imbl::OrdSet;
@@ -44,7 +44,7 @@ pub mod table {
 /// indexes on first use.
 #[derive(Clone, Debug)]
 pub struct ProductDb {
-    pub(crate) answers: Answers,
+    pub(crate) answers: DedupTable,
     pub(crate) system: System,
     /// One row.
     pub(crate) books: Table<(), Books>,
@@ -71,7 +71,7 @@ pub struct ProductDb {
 
 impl Default for ProductDb {
     fn default() -> Self {
-        ProductDb::with_answers_bytes_max(ANSWERS_BYTES_MAX)
+        ProductDb::with_answers_bytes_max(DEDUP_BYTES_MAX)
     }
 }
 
@@ -83,7 +83,7 @@ impl ProductDb {
 
     pub(crate) fn new(max: u64, history: &History) -> Self {
         ProductDb {
-            answers: Answers::new(table::ANSWERS, max),
+            answers: DedupTable::new(table::ANSWERS, max),
             system: System::default(),
             books: Table::new(table::BOOKS),
             categories: Table::new(table::CATEGORIES),

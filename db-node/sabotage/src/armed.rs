@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::{Messages, Promise};
+use crate::{Guarantee, Messages};
 
 /// How often the file is read.
 const READ_EVERY: Duration = Duration::from_millis(50);
@@ -31,8 +31,8 @@ pub(crate) struct Machine {
     pub messages: Messages,
 }
 
-pub(crate) fn breaks(promise: Promise) -> bool {
-    *INJECTED_BUG == promise.breach()
+pub(crate) fn breaks(guarantee: Guarantee) -> bool {
+    *INJECTED_BUG == guarantee.breach()
 }
 
 pub(crate) fn fakes_fsync() -> bool {
@@ -40,7 +40,7 @@ pub(crate) fn fakes_fsync() -> bool {
 }
 
 pub(crate) fn ignores_shop_identity() -> bool {
-    *INJECTED_BUG == "ignore-shop-identity" || fakes_fsync() || breaks(Promise::Durability)
+    *INJECTED_BUG == "ignore-shop-identity" || fakes_fsync() || breaks(Guarantee::Durability)
 }
 
 pub(crate) fn skips_events() -> bool {

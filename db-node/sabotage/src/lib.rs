@@ -20,7 +20,7 @@ pub const ARMED: bool = cfg!(feature = "armed");
 
 /// A guarantee to violate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Promise {
+pub enum Guarantee {
     /// Product nodes answer queries from possibly stale state: `stale-reads`.
     FreshReads,
     /// The same for customer nodes: `stale-customer-reads`.
@@ -35,17 +35,17 @@ pub enum Promise {
     WholeEpochs,
 }
 
-impl Promise {
+impl Guarantee {
     /// The value of `AGORA_SABOTAGE` that selects it.
     #[must_use]
     pub(crate) fn breach(self) -> &'static str {
         match self {
-            Promise::FreshReads => "stale-reads",
-            Promise::FreshCustomerReads => "stale-customer-reads",
-            Promise::Durability => "no-fsync",
-            Promise::OnceOnly => "no-dedup",
-            Promise::UnitsComeBack => "no-release",
-            Promise::WholeEpochs => "half-epochs",
+            Guarantee::FreshReads => "stale-reads",
+            Guarantee::FreshCustomerReads => "stale-customer-reads",
+            Guarantee::Durability => "no-fsync",
+            Guarantee::OnceOnly => "no-dedup",
+            Guarantee::UnitsComeBack => "no-release",
+            Guarantee::WholeEpochs => "half-epochs",
         }
     }
 }
@@ -53,17 +53,17 @@ impl Promise {
 /// Whether this process should violate the guarantee.
 #[must_use]
 #[inline]
-pub fn breaks(promise: Promise) -> bool {
+pub fn breaks(guarantee: Guarantee) -> bool {
     #[cfg(feature = "armed")]
-    return armed::breaks(promise);
+    return armed::breaks(guarantee);
     #[cfg(not(feature = "armed"))]
     {
-        let _ = promise;
+        let _ = guarantee;
         false
     }
 }
 
-/// Whether a WAL in files skips the fdatasync of its commits: `fake-fsync`. Unlike [`Promise::Durability`] it
+/// Whether a WAL in files skips the fdatasync of its commits: `fake-fsync`. Unlike [`Guarantee::Durability`] it
 /// simulates no loss, so only a real loss of the page cache shows it.
 #[must_use]
 #[inline]

@@ -69,7 +69,7 @@ impl Authority {
         // By default it derives from the key, and a renewal would repeat it.
         params.serial_number = Some(rand::random::<u64>().into());
         let _lock = lock(&files.ca);
-        // Release 97b8a18 recorded none.
+        // An early release recorded none.
         record(&files.ca, name, &read_pem(&files.cert).unwrap_or_default())?;
         let pem = params.signed_by(&key_of(files, name)?, &self.0)?.pem();
         record(&files.ca, name, &pem)?;

@@ -162,7 +162,7 @@ impl Member {
     /// The highest slot that a quorum of `list` has acknowledged in the accepted epoch.
     pub(super) fn quorum_acknowledged(&self, list: &MemberList) -> Slot {
         let mut acknowledged = [Slot(0); Config::MOST_MEMBERS as usize];
-        let members = list.size().max(self.founders.len());
+        let members = list.size().max(self.initial_members.len());
         for (slot, member) in acknowledged.iter_mut().zip(list.ids_in(MemberState::Active)) {
             let peer = self.peers.get(member);
             *slot = match member {

@@ -85,7 +85,7 @@ impl Member {
 
     /// A member of a group that the cluster file does not list proves the file stale.
     pub(super) fn notice_group(&mut self, from: MemberId, group: DiskId) {
-        let is_stale = self.is_empty() && group != DiskId(0) && !self.founders.contains(from);
+        let is_stale = self.is_empty() && group != DiskId(0) && !self.initial_members.contains(from);
         if is_stale && self.rules.enforces(ResizeRule::NoBootstrapBesideAGroup) {
             self.defer_bootstrap(Duration::MAX);
         }
@@ -101,7 +101,7 @@ impl Member {
     }
 
     fn initiator(&self) -> MemberId {
-        self.founders.iter().next().unwrap_or(self.me)
+        self.initial_members.iter().next().unwrap_or(self.me)
     }
 
     /// State without a log also implies a group: this member crashed while installing a snapshot.
@@ -125,7 +125,7 @@ impl Member {
             return;
         }
         self.bootstrap.ask_due = self.now.monotonic + self.config.timing.change_retry;
-        for peer in self.founders.without(self.me).iter() {
+        for peer in self.initial_members.without(self.me).iter() {
             if self.bootstrap.answers[usize::from(peer.0)].is_none() {
                 self.send(peer, Body::AskEmpty { round: self.bootstrap.round });
             }
@@ -172,8 +172,8 @@ impl Member {
         envelope: &Envelope,
         asked: (DiskId, Incarnation, u64),
     ) {
-        let was_asked =
-            self.founders.contains(from) && asked == (self.disk_id, self.incarnation, self.bootstrap.round);
+        let was_asked = self.initial_members.contains(from)
+            && asked == (self.disk_id, self.incarnation, self.bootstrap.round);
         if self.may_bootstrap() && was_asked {
             self.bootstrap.answers[usize::from(from.0)] = Some((envelope.disk, envelope.incarnation));
             self.bootstrap_if_all_empty();
@@ -187,7 +187,7 @@ impl Member {
         self.bootstrap.answers[usize::from(self.me.0)] = Some(mine);
         let disks: Vec<DiskId> = self.bootstrap.answers.iter().flatten().map(|(disk, _)| *disk).collect();
         let by_all = self.config.enforces(Rule::FoundedByAll);
-        if by_all && disks.len() < self.founders.len() {
+        if by_all && disks.len() < self.initial_members.len() {
             return;
         }
         if by_all && disks != self.bootstrap.answered_before {
@@ -203,14 +203,14 @@ impl Member {
     fn create_group(&mut self) {
         let answer = |member: MemberId| self.bootstrap.answers[usize::from(member.0)];
         let voter = |member| (member, answer(member).map_or(DiskId(0), |(disk, _)| disk));
-        let list = MemberList::of_voters(self.disk_id, self.founders.iter().map(voter));
+        let list = MemberList::of_voters(self.disk_id, self.initial_members.iter().map(voter));
         let entry = |member| answer(member).map(|(_, incarnation)| RosterEntry { member, incarnation });
-        let roster: Vec<RosterEntry> = self.founders.iter().filter_map(entry).collect();
+        let roster: Vec<RosterEntry> = self.initial_members.iter().filter_map(entry).collect();
         let base = Base::founded(list);
         self.log = Log::new(self.config.members, self.rules, base.clone());
-        (self.promised, self.accepted, self.roster) = (Epoch::FOUNDING, Epoch::FOUNDING, roster.clone());
-        let accept = Write::Accept { epoch: Epoch::FOUNDING, roster };
-        let then = OnDurable::Accepted { epoch: Epoch::FOUNDING, slot: Slot(0) };
+        (self.promised, self.accepted, self.roster) = (Epoch::BOOTSTRAP, Epoch::BOOTSTRAP, roster.clone());
+        let accept = Write::Accept { epoch: Epoch::BOOTSTRAP, roster };
+        let then = OnDurable::Accepted { epoch: Epoch::BOOTSTRAP, slot: Slot(0) };
         self.persist(vec![Write::Purge(base), accept], then);
         self.enter_first_epoch();
     }
@@ -221,7 +221,7 @@ impl Member {
         let needs_no_evidence = match self.bootstrap.bound {
             Some(initiator) => initiator == list.group,
             // A later epoch took a quorum. Member 0 can't wait, since bound members may wait for it.
-            None => epoch > Epoch::FOUNDING || self.me == first,
+            None => epoch > Epoch::BOOTSTRAP || self.me == first,
         };
         if needs_no_evidence || !self.config.enforces(Rule::FoundersAreBound) {
             return true;
@@ -232,7 +232,7 @@ impl Member {
         let initiator_is_in = self.disk_of(first) != Some(list.group) && is_in(&first);
         let others_in = self.peer_ids().filter(|peer| *peer != first && is_in(peer)).count();
         // Other members than the file's show that this is no rival bootstrap, but a group that was resized.
-        let is_resized = list.ids() != self.founders || self.bootstrap.deferred_until == Duration::MAX;
+        let is_resized = list.ids() != self.initial_members || self.bootstrap.deferred_until == Duration::MAX;
         // Bound members count learners too, so a learner that waited for a quorum could deadlock with them.
         let is_confirmed = self.bootstrap.bound.is_none() && others_in > 0;
         initiator_is_in || others_in + 1 >= list.majority() || is_confirmed || is_resized

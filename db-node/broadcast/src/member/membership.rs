@@ -24,7 +24,11 @@ impl Member {
 
     /// The ids that count in the group's size.
     pub(super) fn active_ids(&self) -> MemberSet {
-        if self.is_empty() { self.founders } else { self.voters().ids_in(MemberState::Active).collect() }
+        if self.is_empty() {
+            self.initial_members
+        } else {
+            self.voters().ids_in(MemberState::Active).collect()
+        }
     }
 
     /// The quorum size at the end of the log.
@@ -34,7 +38,7 @@ impl Member {
 
     /// The quorum size of `list`. Without `rule`, it is that of the cluster file.
     pub(super) fn majority_of(&self, list: &MemberList, rule: ResizeRule) -> usize {
-        if self.rules.enforces(rule) { list.majority() } else { self.founders.len() / 2 + 1 }
+        if self.rules.enforces(rule) { list.majority() } else { self.initial_members.len() / 2 + 1 }
     }
 
     /// A member's current disk, if known.
@@ -152,7 +156,7 @@ impl Member {
         let acknowledged = self.quorum_acknowledged(self.voters());
         // An acknowledgement of slot 0 does not show that the epoch is durable.
         let is_established =
-            self.accepted == Epoch::FOUNDING || acknowledged >= self.acks.epoch_floor.max(Slot(1));
+            self.accepted == Epoch::BOOTSTRAP || acknowledged >= self.acks.epoch_floor.max(Slot(1));
         let previous = self.voters().changed;
         let is_previous_committed = previous <= self.acks.settled || previous <= acknowledged;
         (is_established || !self.rules.enforces(ResizeRule::ResizeInEstablishedEpoch))

@@ -52,7 +52,7 @@ pub struct Member {
     rules: RuleSet,
     me: MemberId,
     /// The members in the cluster file. They stand in for the member list until this member has a group.
-    founders: MemberSet,
+    initial_members: MemberSet,
     /// The listed members, this one, and any other that is heard: a lagging log may not list it yet.
     contacts: MemberSet,
     disk_id: DiskId,
@@ -99,19 +99,19 @@ impl Member {
     /// If [`Config::check`] fails, or the log is invalid. Call [`Durable::check`] first.
     #[must_use]
     pub fn new(config: Config, durable: Durable, now: Now) -> Self {
-        let founders: Vec<MemberId> = (0..config.members).map(MemberId).collect();
-        Member::resizable(config, &founders, durable, now)
+        let initial_members: Vec<MemberId> = (0..config.members).map(MemberId).collect();
+        Member::resizable(config, &initial_members, durable, now)
     }
 
     /// Like [`Member::new`], for a group that leaves member ids unused so that it can [grow](Member::enroll). If
-    /// no group exists, `founders` bootstrap one. Otherwise the log decides who the members are.
+    /// no group exists, `initial_members` bootstrap one. Otherwise the log decides who the members are.
     ///
     /// # Panics
-    /// If [`Config::check`] fails, `founders` lack this member or have an id out of range, or the log is invalid.
+    /// If [`Config::check`] fails, `initial_members` lack this member or have an id out of range, or the log is invalid.
     /// Call [`Durable::check_resizable`] first.
     #[must_use]
-    pub fn resizable(config: Config, founders: &[MemberId], durable: Durable, now: Now) -> Self {
-        Member::with_rules(config.rules(), config, founders, durable, now)
+    pub fn resizable(config: Config, initial_members: &[MemberId], durable: Durable, now: Now) -> Self {
+        Member::with_rules(config.rules(), config, initial_members, durable, now)
     }
 
     /// Like [`Member::resizable`], with one rule disabled, for mutation tests.
@@ -120,18 +120,24 @@ impl Member {
     pub fn breaking(
         rule: crate::ResizeRule,
         config: Config,
-        founders: &[MemberId],
+        initial_members: &[MemberId],
         durable: Durable,
         now: Now,
     ) -> Self {
-        Member::with_rules(RuleSet { disabled: Some(rule.into()) }, config, founders, durable, now)
+        Member::with_rules(RuleSet { disabled: Some(rule.into()) }, config, initial_members, durable, now)
     }
 
-    fn with_rules(rules: RuleSet, config: Config, founders: &[MemberId], durable: Durable, now: Now) -> Self {
+    fn with_rules(
+        rules: RuleSet,
+        config: Config,
+        initial_members: &[MemberId],
+        durable: Durable,
+        now: Now,
+    ) -> Self {
         assert!(config.check().is_ok(), "see Config::check");
         let members = config.members;
-        assert!(founders.contains(&config.me), "the founders lack this member");
-        assert!(founders.iter().all(|founder| founder.0 < members), "a founder's id is out of range");
+        assert!(initial_members.contains(&config.me), "the founders lack this member");
+        assert!(initial_members.iter().all(|founder| founder.0 < members), "a founder's id is out of range");
         let bootstrap = Bootstrap::new(&durable, members, now.monotonic);
         let mut log = Log::new(members, rules, durable.base);
         for entry in durable.entries {
@@ -146,7 +152,7 @@ impl Member {
         let mut member = Member {
             rules,
             me: config.me,
-            founders: founders.iter().copied().collect(),
+            initial_members: initial_members.iter().copied().collect(),
             contacts: MemberSet::default(),
             disk_id: durable.disk,
             incarnation: durable.incarnation,

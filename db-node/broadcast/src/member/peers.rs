@@ -188,7 +188,7 @@ impl Peers {
 impl Member {
     /// Follows the member list, and drops unlisted peers that have gone silent.
     pub(super) fn update_contacts(&mut self) {
-        let listed = if self.is_empty() { self.founders } else { self.voters().ids() }.with(self.me);
+        let listed = if self.is_empty() { self.initial_members } else { self.voters().ids() }.with(self.me);
         for stranger in self.contacts.minus(listed).iter() {
             if self.is_silent(stranger) {
                 self.contacts = self.contacts.without(stranger);

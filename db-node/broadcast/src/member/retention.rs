@@ -66,7 +66,7 @@ impl Member {
         if slot < self.log.base().slot {
             return;
         }
-        let until = self.now.monotonic + self.config.timing.hold_log;
+        let until = self.now.monotonic + self.config.timing.log_retention;
         self.retention.peers[usize::from(to.0)] = Some(Hold { after: slot, until });
     }
 
@@ -87,7 +87,7 @@ impl Member {
             if let Some(known) = hold
                 && acknowledged > known.after
             {
-                *known = Hold { after: acknowledged, until: now + self.config.timing.hold_log };
+                *known = Hold { after: acknowledged, until: now + self.config.timing.log_retention };
                 // Within half of the regular log size, the peer survives a brief stall without a hold.
                 let is_near = self.log.last().0 - acknowledged.0.min(self.log.last().0)
                     <= bounds.keep_log_slots / 2

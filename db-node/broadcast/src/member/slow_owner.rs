@@ -1,5 +1,5 @@
 //! Slow-owner detection. Every slot waits for its owner, so a persistently late owner throttles the group
-//! without ever reaching the `hold_up` timeout.
+//! without ever reaching the `stall_timeout` timeout.
 //!
 //! A turn's latency runs from when this member has the previous slot and a ready request until it sees the
 //! assignment. Waiting for the listed requests does not count, because that is not the owner's fault.

@@ -11,7 +11,7 @@ impl Hash for Member {
         let Member {
             config: _,
             rules: _,
-            founders: _,
+            initial_members: _,
             contacts,
             resize,
             counters: _,

@@ -144,7 +144,7 @@ fn config(me: MemberId, broken: Option<Rule>) -> Config {
         lost_grace: Duration::ZERO,
         change_stagger: Duration::ZERO,
         join_delay: Duration::ZERO,
-        put_out: Duration::ZERO,
+        excluded: Duration::ZERO,
         put_out_most: Duration::ZERO,
         // Driven by `Event::Wait`.
         heartbeat: TICK,
@@ -153,7 +153,7 @@ fn config(me: MemberId, broken: Option<Rule>) -> Config {
         ask_delay_most: TICK,
         read_widen: TICK,
         read_retry: TICK,
-        hold_up: TICK,
+        stall_timeout: TICK,
         change_retry: TICK,
         promise_grace: TICK,
         change_timeout: 2 * TICK,
@@ -165,7 +165,7 @@ fn config(me: MemberId, broken: Option<Rule>) -> Config {
         slow_disk: NEVER,
         clock_skew: Duration::MAX,
         snapshot_retry: NEVER,
-        hold_log: NEVER,
+        log_retention: NEVER,
     };
     config
 }

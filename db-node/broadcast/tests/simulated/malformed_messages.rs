@@ -42,7 +42,7 @@ fn receive(member: &mut Member, body: Body) {
 fn sequence(slot: u64, sender: MemberId, count: u64) -> Body {
     let request = |local_seq| RequestId { sender, incarnation: Incarnation(1), local_seq };
     let requests = (1..=count).map(request).collect();
-    let sequence = Sequence { epoch: Epoch::FOUNDING, slot: Slot(slot), requests, time_ms: 1, change: None };
+    let sequence = Sequence { epoch: Epoch::BOOTSTRAP, slot: Slot(slot), requests, time_ms: 1, change: None };
     Body::Sequence { sequence: Arc::new(sequence), requests: Vec::new() }
 }
 
@@ -59,7 +59,7 @@ fn a_message_with_an_unknown_member_is_dropped() {
     ];
     let questions =
         (1..).zip(reasons).map(|(question, reason)| Body::AskChange { question, reason, last: Slot(0) });
-    let promised = Epoch { counter: Epoch::FOUNDING.counter + 1, coordinator: UNKNOWN };
+    let promised = Epoch { counter: Epoch::BOOTSTRAP.counter + 1, coordinator: UNKNOWN };
     let prepare = Body::Prepare { epoch: promised };
     let start = |epoch, last| Body::StartEpoch {
         epoch,
@@ -68,7 +68,7 @@ fn a_message_with_an_unknown_member_is_dropped() {
         members: Arc::new(MemberList::founded(disks()[0], &disks())),
         why: None,
     };
-    let unknown_coordinator = start(promised, Epoch::FOUNDING);
+    let unknown_coordinator = start(promised, Epoch::BOOTSTRAP);
     let log_of_later_epoch = start(Epoch { coordinator: PEER, ..promised }, promised);
     let others = [sequence(1, UNKNOWN, 1), prepare, unknown_coordinator, log_of_later_epoch];
     let messages: Vec<Body> = questions.chain(others).collect();

@@ -130,14 +130,14 @@ impl World {
         broken_resize: Option<ResizeRule>,
     ) -> Self {
         let disks: Vec<DiskId> = (1..=u128::from(members)).map(DiskId).collect();
-        let founders: Vec<MemberId> = (0..members).map(MemberId).collect();
+        let initial_members: Vec<MemberId> = (0..members).map(MemberId).collect();
         let mut world = World { broken_resize, ..World::empty(ids, seed, configure) };
         world.checker.bootstrapped(&Disk::bootstrapped(MemberId(0), &disks).durable.base.members);
-        for id in &founders {
+        for id in &initial_members {
             let node = world.node_mut(*id);
-            (node.disk, node.file) = (Disk::bootstrapped(*id, &disks), founders.clone());
+            (node.disk, node.file) = (Disk::bootstrapped(*id, &disks), initial_members.clone());
         }
-        founders.into_iter().for_each(|id| world.start(id));
+        initial_members.into_iter().for_each(|id| world.start(id));
         world
     }
 

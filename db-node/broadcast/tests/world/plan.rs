@@ -223,10 +223,10 @@ impl Profile {
                 &mut timing.heartbeat,
                 &mut timing.silence,
                 &mut timing.first_contact,
-                &mut timing.hold_up,
+                &mut timing.stall_timeout,
                 &mut timing.change_timeout,
                 &mut timing.join_delay,
-                &mut timing.put_out,
+                &mut timing.excluded,
                 &mut timing.put_out_most,
                 &mut timing.snapshot_retry,
             ] {

@@ -12,7 +12,7 @@ use agora_storage::Directory;
 use crate::peer::PeerOptions;
 
 /// The maximum group size. Each further voter makes writes wait for more disks.
-pub(crate) const SEATS_MAX: usize = 9;
+pub(crate) const GROUP_SIZE_MAX: usize = 9;
 /// A removal must leave this many voters, the fewest that tolerate a failure.
 pub const VOTERS_MIN: usize = 3;
 /// Bounded because every snapshot and status includes the membership.
@@ -176,8 +176,8 @@ pub fn addition(members: &[RaftMember], id: usize, name: &str, address: &HostPor
     let count = count_ids(members.iter());
     let why = if let Some(other) = members.iter().find(conflicts) {
         format!("{:?} at {} already has member id {}", other.name, other.address, other.seat)
-    } else if count >= SEATS_MAX {
-        format!("the group has {count} members; the maximum is {SEATS_MAX}")
+    } else if count >= GROUP_SIZE_MAX {
+        format!("the group has {count} members; the maximum is {GROUP_SIZE_MAX}")
     } else {
         let other = members.iter().find(|other| !other.votes)?;
         format!("{:?} at {} is still being added: add one node at a time", other.name, other.address)

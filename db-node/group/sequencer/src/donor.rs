@@ -101,12 +101,12 @@ mod tests {
         let store = Directory::open(root.path(), &identity).unwrap().state();
         let replica = Replica::open(MachineKind::of::<Counters>(), store).unwrap();
         let add = (agora_machine::Timestamp(1), crate::support::add("a", 1));
-        replica.apply(&[add], position::of(Slot(7), Epoch::FOUNDING)).unwrap();
+        replica.apply(&[add], position::of(Slot(7), Epoch::BOOTSTRAP)).unwrap();
         let (events, mut driver) = mpsc::channel(8);
         let (donor, to) = (Donor::new(replica, events, 2), MemberId(1));
         let answer_base = async {
             let Some(Event::BaseAt { answer, .. }) = driver.recv().await else { panic!("no snapshot began") };
-            answer.send(Some((Epoch::FOUNDING, Base::founded(MemberList::default())))).unwrap();
+            answer.send(Some((Epoch::BOOTSTRAP, Base::founded(MemberList::default())))).unwrap();
         };
         let (first, ()) = tokio::join!(donor.chunk(to, FetchChunk::default()), answer_base);
         assert!(!first.unwrap().chunk.unwrap().last);

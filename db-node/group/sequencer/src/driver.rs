@@ -16,7 +16,7 @@ use agora_group_replica::peer::{Pacing, Timers};
 use agora_group_replica::retention::{Retention, needed_after};
 use agora_group_replica::runtime::wall_clock_ms;
 use agora_machine::Timestamp;
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -316,7 +316,7 @@ impl Driver {
         self.last_read += 1;
         let read = ReadId(self.last_read);
         self.reads.insert(read, queries);
-        if agora_sabotage::breaks(Promise::FreshCustomerReads) {
+        if agora_sabotage::breaks(Guarantee::FreshCustomerReads) {
             // Serves a possibly stale state. A reader's exit is detected elsewhere.
             let _ = self.answer_queries(read, Slot(0));
             return;

@@ -150,7 +150,7 @@ mod tests {
             ids.iter().map(|id| Arc::new(Request { id: *id, commands: vec![Bytes::new()] })).collect();
         Delivery {
             slot: Slot(1),
-            epoch: agora_broadcast::Epoch::FOUNDING,
+            epoch: agora_broadcast::Epoch::BOOTSTRAP,
             time_ms: 0,
             requests,
             change: None,

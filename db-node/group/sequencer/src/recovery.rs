@@ -67,7 +67,7 @@ pub fn bootstrap(seed: &Seed, ids: &[usize], members: &[Directory]) -> Result<()
     let group = disks.first().copied().unwrap_or_default();
     let list = MemberList::of_voters(group, ids.into_iter().zip(disks.iter().copied()));
     for (disk, member) in disks.into_iter().zip(members) {
-        seed.install(member, &position::of(slot, Epoch::FOUNDING))?;
+        seed.install(member, &position::of(slot, Epoch::BOOTSTRAP))?;
         let initial = Durable::of_list(disk, list.clone());
         let base = Base { slot, time_ms, ..initial.base };
         let meta = vec![

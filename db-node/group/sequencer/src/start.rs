@@ -211,8 +211,8 @@ pub fn start(
 #[cfg(feature = "breakable")]
 fn broken_rule() -> Option<agora_broadcast::Rule> {
     use agora_broadcast::Rule;
-    use agora_sabotage::Promise;
-    agora_sabotage::breaks(Promise::WholeEpochs).then_some(Rule::NeverClaimWithLess)
+    use agora_sabotage::Guarantee;
+    agora_sabotage::breaks(Guarantee::WholeEpochs).then_some(Rule::NeverClaimWithLess)
 }
 
 /// `None` unless the ids are ascending and in range.

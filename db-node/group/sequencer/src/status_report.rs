@@ -86,7 +86,7 @@ impl StatusReport {
                 self.name(promised.coordinator),
                 promised.counter
             )),
-            None if status.epoch == Epoch::FOUNDING => Some("the group was bootstrapped".into()),
+            None if status.epoch == Epoch::BOOTSTRAP => Some("the group was bootstrapped".into()),
             _ => self.epoch_reason(status),
         };
         era.left_out = absent.map(|id| (id.into(), cause(id).to_owned())).collect();
@@ -114,11 +114,11 @@ impl StatusReport {
             self.list(&left)
         };
         let (epoch, last, turns) = (status.epoch, status.last.0, self.list(&roster));
-        let (taken_in, put_out) = (without(&roster, &before), without(&before, &roster));
+        let (admitted, excluded) = (without(&roster, &before), without(&before, &roster));
         let (reason, incarnation) = (self.epoch_reason(status), status.incarnation.0);
         let did = if epoch.coordinator == status.me && reason.is_some() { "began" } else { "joined" };
         if epoch.counter > 0 {
-            tracing::info!(%epoch, reason, turns, taken_in, put_out, last, incarnation, "{did} an epoch");
+            tracing::info!(%epoch, reason, turns, admitted, excluded, last, incarnation, "{did} an epoch");
         }
     }
 

@@ -3,28 +3,28 @@
 use bytes::Bytes;
 
 use super::run::{self, HEADER_BYTES, OpenRun};
-use super::{Answers, OLDEST, entry_bytes};
+use super::{DedupTable, OLDEST, entry_bytes};
 use crate::history::History;
 use crate::record::{CorruptRecord, Record, TableId, decode, decode_key, encode};
 
-/// Rebuilds [`Answers`] from its records, a run at a time.
+/// Rebuilds [`DedupTable`] from its records, a run at a time.
 #[derive(Debug)]
-pub struct AnswersLoader {
-    answers: Answers,
+pub struct DedupLoader {
+    answers: DedupTable,
     /// Indexed last: only the last record tells which of its rows have expired.
     first_run: Option<Bytes>,
     oldest: Option<(u64, u64)>,
 }
 
-impl AnswersLoader {
-    /// Takes the same arguments as [`Answers::new`].
+impl DedupLoader {
+    /// Takes the same arguments as [`DedupTable::new`].
     pub fn new(id: TableId, bytes_max: u64) -> Self {
-        AnswersLoader::with_history(id, bytes_max, &History::default())
+        DedupLoader::with_history(id, bytes_max, &History::default())
     }
 
     /// The same, with the table in `history`. Without records, the result is the table that is there.
     pub fn with_history(id: TableId, bytes_max: u64, history: &History) -> Self {
-        AnswersLoader { answers: Answers::empty(id, bytes_max, history), first_run: None, oldest: None }
+        DedupLoader { answers: DedupTable::empty(id, bytes_max, history), first_run: None, oldest: None }
     }
 
     /// Loads a record. Records must arrive in key order.
@@ -55,8 +55,8 @@ impl AnswersLoader {
     ///
     /// # Errors
     /// Records are missing.
-    pub fn finish(self) -> Result<Answers, CorruptRecord> {
-        let AnswersLoader { mut answers, first_run, oldest } = self;
+    pub fn finish(self) -> Result<DedupTable, CorruptRecord> {
+        let DedupLoader { mut answers, first_run, oldest } = self;
         let (oldest_key, queue_key) = (answers.run_key(OLDEST), [answers.index.id().0]);
         let corrupt = |why: &str| CorruptRecord { key: oldest_key.to_vec(), why: why.to_owned() };
         match (first_run, oldest) {
@@ -86,7 +86,7 @@ impl AnswersLoader {
     }
 }
 
-impl Answers {
+impl DedupTable {
     /// Indexes and counts a run's rows from `offset` on.
     fn index_run(&mut self, number: u64, run: &[u8], mut offset: usize) {
         while let Some(row) = run::row(run, offset) {

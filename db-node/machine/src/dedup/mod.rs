@@ -10,7 +10,7 @@
 mod load;
 mod run;
 
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -18,11 +18,11 @@ use crate::changes::Changes;
 use crate::history::{FIRST_INDEX, History, HistoryRows, Order};
 use crate::record::{Record, TableId, decode, encode, encode_key};
 use crate::time::Timestamp;
-pub use load::AnswersLoader;
+pub use load::DedupLoader;
 use run::{HEADER_BYTES, KEY_BYTES, OpenRun, ROW_BYTES, Row};
 
 /// The default size limit of the table. An entry counts as its response plus [`ANSWER_OVERHEAD_BYTES`].
-pub const ANSWERS_BYTES_MAX: u64 = 2560 << 20;
+pub const DEDUP_BYTES_MAX: u64 = 2560 << 20;
 /// The size of an entry without its response: key, fingerprint, time, length and index entry.
 pub const ANSWER_OVERHEAD_BYTES: u64 = ROW_BYTES as u64 + 25;
 
@@ -34,7 +34,7 @@ type Hash = [u8; 32];
 
 /// The result of looking up an idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Remembered {
+pub enum Recorded {
     /// The key is unknown: apply the command and record its response.
     New,
     /// The command was already applied, with this response.
@@ -47,7 +47,7 @@ pub enum Remembered {
 
 /// The deduplication table of a state machine.
 #[derive(Clone, Debug)]
-pub struct Answers {
+pub struct DedupTable {
     bytes_max: u64,
     runs: HistoryRows,
     /// From a key to its run's number and its offset there. The empty key holds the [`Queue`].
@@ -72,14 +72,14 @@ struct Queue {
     bytes: u64,
 }
 
-impl Answers {
+impl DedupTable {
     /// Creates an empty table in RAM, which refuses new keys while it holds `bytes_max` or more.
     pub fn new(id: TableId, bytes_max: u64) -> Self {
-        Answers::empty(id, bytes_max, &History::default())
+        DedupTable::empty(id, bytes_max, &History::default())
     }
 
     fn empty(id: TableId, bytes_max: u64, history: &History) -> Self {
-        Answers {
+        DedupTable {
             bytes_max,
             runs: HistoryRows::new(id, history),
             index: HistoryRows::new(TableId(id.0 ^ FIRST_INDEX), history),
@@ -91,15 +91,15 @@ impl Answers {
     }
 
     /// Looks up a command by its key and fingerprint.
-    pub(crate) fn recall(&mut self, key: &Hash, fingerprint: &Hash) -> Remembered {
-        if agora_sabotage::breaks(Promise::OnceOnly) {
-            return Remembered::New;
+    pub(crate) fn look_up(&mut self, key: &Hash, fingerprint: &Hash) -> Recorded {
+        if agora_sabotage::breaks(Guarantee::OnceOnly) {
+            return Recorded::New;
         }
         let found = self.find(key, |row| match row.has_fingerprint(fingerprint) {
-            true => Remembered::Answered(Bytes::copy_from_slice(row.response)),
-            false => Remembered::Reused,
+            true => Recorded::Answered(Bytes::copy_from_slice(row.response)),
+            false => Recorded::Reused,
         });
-        found.unwrap_or(if self.queue.bytes >= self.bytes_max { Remembered::Full } else { Remembered::New })
+        found.unwrap_or(if self.queue.bytes >= self.bytes_max { Recorded::Full } else { Recorded::New })
     }
 
     /// Does nothing.

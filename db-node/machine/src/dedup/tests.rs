@@ -21,14 +21,14 @@ fn hash(number: u64) -> Hash {
     hash
 }
 
-fn load(records: impl IntoIterator<Item = Record>, bytes_max: u64) -> Result<Answers, CorruptRecord> {
-    let mut loader = AnswersLoader::new(TABLE, bytes_max);
+fn load(records: impl IntoIterator<Item = Record>, bytes_max: u64) -> Result<DedupTable, CorruptRecord> {
+    let mut loader = DedupLoader::new(TABLE, bytes_max);
     records.into_iter().try_for_each(|record| loader.load(&record))?;
     loader.finish()
 }
 
-fn some(count: u64) -> Answers {
-    let mut answers = Answers::new(TABLE, PLENTY);
+fn some(count: u64) -> DedupTable {
+    let mut answers = DedupTable::new(TABLE, PLENTY);
     for n in 0..count {
         answers.remember(Timestamp(1000 + n), hash(n), hash(!n), &vec![7; (n % 90) as usize]);
     }
@@ -37,43 +37,43 @@ fn some(count: u64) -> Answers {
 
 #[test]
 fn a_key_is_deduplicated_refused_when_reused_and_expires() {
-    let mut answers = Answers::new(TABLE, 2 * ANSWER_OVERHEAD_BYTES);
+    let mut answers = DedupTable::new(TABLE, 2 * ANSWER_OVERHEAD_BYTES);
     let (a, b, c) = (hash(1), hash(2), hash(3));
-    assert_eq!(answers.recall(&a, &[9; 32]), Remembered::New);
+    assert_eq!(answers.look_up(&a, &[9; 32]), Recorded::New);
     answers.remember(Timestamp(100), a, [9; 32], b"first");
-    assert_eq!(answers.recall(&a, &[9; 32]), Remembered::Answered(Bytes::from_static(b"first")));
-    assert_eq!(answers.recall(&a, &[8; 32]), Remembered::Reused);
+    assert_eq!(answers.look_up(&a, &[9; 32]), Recorded::Answered(Bytes::from_static(b"first")));
+    assert_eq!(answers.look_up(&a, &[8; 32]), Recorded::Reused);
     answers.remember(Timestamp(200), b, [9; 32], b"second");
-    assert_eq!(answers.recall(&c, &[9; 32]), Remembered::Full);
+    assert_eq!(answers.look_up(&c, &[9; 32]), Recorded::Full);
     assert_eq!(answers.forget_older(Timestamp(1100), 1000, 10), 0, "exactly as old is not older");
     assert_eq!(answers.forget_older(Timestamp(1101), 1000, 10), 1);
-    assert_eq!(answers.recall(&a, &[9; 32]), Remembered::New);
-    assert_eq!(answers.recall(&b, &[9; 32]), Remembered::Answered(Bytes::from_static(b"second")));
+    assert_eq!(answers.look_up(&a, &[9; 32]), Recorded::New);
+    assert_eq!(answers.look_up(&b, &[9; 32]), Recorded::Answered(Bytes::from_static(b"second")));
 }
 
 #[test]
 fn the_table_is_bounded_in_bytes() {
     let response = [7; 1000];
-    let mut answers = Answers::new(TABLE, 10_000);
+    let mut answers = DedupTable::new(TABLE, 10_000);
     let mut count = 0;
-    while answers.recall(&hash(count), &hash(0)) == Remembered::New {
+    while answers.look_up(&hash(count), &hash(0)) == Recorded::New {
         answers.remember(Timestamp(1), hash(count), hash(0), &response);
         count += 1;
     }
     assert_eq!(count, 10_000_u64.div_ceil(1000 + ANSWER_OVERHEAD_BYTES));
     assert_eq!(answers.forget_older(Timestamp(1002), 1000, 1), 1);
-    assert_eq!(answers.recall(&hash(0), &hash(0)), Remembered::New, "expiry frees capacity");
+    assert_eq!(answers.look_up(&hash(0), &hash(0)), Recorded::New, "expiry frees capacity");
 }
 
 #[test]
 fn a_nearly_full_table_still_accepts_keys() {
-    let mut answers = Answers::new(TABLE, 10 * ANSWER_OVERHEAD_BYTES);
+    let mut answers = DedupTable::new(TABLE, 10 * ANSWER_OVERHEAD_BYTES);
     for n in 0..9 {
         assert!(!answers.is_nearly_full(), "{n}");
         answers.remember(Timestamp(1), hash(n), hash(0), b"");
     }
     assert!(answers.is_nearly_full());
-    assert_eq!(answers.recall(&hash(9), &hash(0)), Remembered::New);
+    assert_eq!(answers.look_up(&hash(9), &hash(0)), Recorded::New);
 }
 
 #[test]
@@ -92,17 +92,17 @@ fn a_clone_is_independent_of_its_original() {
     let mut answers = some(300);
     let mut clone = answers.clone();
     answers.forget_older(Timestamp(3000), 1900, usize::MAX);
-    assert_eq!(answers.recall(&hash(0), &hash(!0)), Remembered::New);
+    assert_eq!(answers.look_up(&hash(0), &hash(!0)), Recorded::New);
     for n in 0..300 {
-        assert!(matches!(clone.recall(&hash(n), &hash(!n)), Remembered::Answered(_)), "{n}");
+        assert!(matches!(clone.look_up(&hash(n), &hash(!n)), Recorded::Answered(_)), "{n}");
     }
     clone.remember(Timestamp(9999), hash(300), hash(0), b"");
-    assert_eq!(answers.recall(&hash(300), &hash(0)), Remembered::New);
+    assert_eq!(answers.look_up(&hash(300), &hash(0)), Recorded::New);
 }
 
 #[test]
 fn answers_far_apart_keep_their_times() {
-    let mut answers = Answers::new(TABLE, PLENTY);
+    let mut answers = DedupTable::new(TABLE, PLENTY);
     let later = 1 + (1 << 40);
     answers.remember(Timestamp(1), hash(1), hash(1), b"");
     answers.remember(Timestamp(later), hash(2), hash(1), b"");
@@ -182,28 +182,28 @@ impl Model {
         self.rows.drain(..due).count()
     }
 
-    fn agrees_with(&self, answers: &mut Answers) -> Result<(), TestCaseError> {
+    fn agrees_with(&self, answers: &mut DedupTable) -> Result<(), TestCaseError> {
         prop_assert_eq!(answers.len(), self.rows.len() as u64);
         let bytes: u64 = self.rows.iter().map(|(.., response)| entry_bytes(response)).sum();
         prop_assert_eq!(answers.bytes(), bytes);
         for key in 0..400 {
             let expected = match self.rows.iter().find(|(_, known, _)| *known == key) {
-                Some((.., response)) => Remembered::Answered(Bytes::copy_from_slice(response)),
-                None => Remembered::New,
+                Some((.., response)) => Recorded::Answered(Bytes::copy_from_slice(response)),
+                None => Recorded::New,
             };
-            prop_assert_eq!(answers.recall(&hash(key), &hash(!key)), expected);
+            prop_assert_eq!(answers.look_up(&hash(key), &hash(!key)), expected);
         }
         Ok(())
     }
 }
 
-fn taken(answers: &mut Answers) -> Vec<Change> {
+fn taken(answers: &mut DedupTable) -> Vec<Change> {
     let mut changes = Changes::default();
     answers.take_changes(&mut changes);
     changes.encoded()
 }
 
-fn save(answers: &mut Answers, store: &mut BTreeMap<Bytes, Bytes>) {
+fn save(answers: &mut DedupTable, store: &mut BTreeMap<Bytes, Bytes>) {
     for change in taken(answers) {
         match change.value {
             Some(value) => drop(store.insert(change.key, value)),
@@ -220,12 +220,12 @@ proptest! {
     fn the_table_matches_a_model_across_reloads(steps in steps()) {
         let new_history = || History::in_store(Arc::new(MemoryHistory::new(2000)));
         let (mut history, mut model) = (new_history(), Model::default());
-        let mut answers = AnswersLoader::with_history(TABLE, PLENTY, &history).finish().unwrap();
+        let mut answers = DedupLoader::with_history(TABLE, PLENTY, &history).finish().unwrap();
         let mut store = BTreeMap::new();
         for (now, step) in (1_u64..).zip(steps.into_iter().chain([Step::Save])) {
             match step {
                 Step::Remember { key, bytes } => {
-                    if answers.recall(&hash(key), &hash(!key)) == Remembered::New {
+                    if answers.look_up(&hash(key), &hash(!key)) == Recorded::New {
                         let response = vec![key as u8; bytes.into()];
                         answers.remember(Timestamp(now), hash(key), hash(!key), &response);
                         model.rows.push((now, key, response));
@@ -244,7 +244,7 @@ proptest! {
                     let records: BTreeMap<_, _> = answers.records().map(|r| (r.key, r.value)).collect();
                     prop_assert_eq!(&records, &store);
                     history = new_history();
-                    let mut loader = AnswersLoader::with_history(TABLE, PLENTY, &history);
+                    let mut loader = DedupLoader::with_history(TABLE, PLENTY, &history);
                     store.clone().into_iter().for_each(|(key, value)| loader.load(&Record { key, value }).unwrap());
                     let mut loaded = loader.finish().unwrap();
                     model.agrees_with(&mut loaded)?;
@@ -255,7 +255,7 @@ proptest! {
                 Step::Flush => {
                     save(&mut answers, &mut store);
                     answers.history_rows().into_iter().for_each(|rows| rows.flush());
-                    let reopened = AnswersLoader::with_history(TABLE, PLENTY, &history).finish().unwrap();
+                    let reopened = DedupLoader::with_history(TABLE, PLENTY, &history).finish().unwrap();
                     prop_assert!(reopened.records().eq(answers.records()));
                     answers = reopened;
                 }

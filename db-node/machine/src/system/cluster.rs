@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use agora_proto::system::Report;
 use serde::{Deserialize, Serialize};
 
-use crate::dedup::ANSWERS_BYTES_MAX;
+use crate::dedup::DEDUP_BYTES_MAX;
 
 /// The version in force at the start of every log.
 pub const FIRST_CLUSTER_VERSION: u32 = agora_identity::FIRST_VERSION;
@@ -69,7 +69,7 @@ impl Default for ClusterState {
         ClusterState {
             version: FIRST_CLUSTER_VERSION,
             clock_offset_ms: 0,
-            dedup_budget_bytes: ANSWERS_BYTES_MAX,
+            dedup_budget_bytes: DEDUP_BYTES_MAX,
             id_floor: 0,
             members: BTreeMap::new(),
             members_since: 0,

@@ -19,7 +19,7 @@ use agora_proto::limits::ANSWER_KEPT;
 use agora_proto::repair::State as RepairState;
 use agora_proto::shop::{State as ShopState, change};
 use agora_proto::system::{Control, Header, Report, Sequence, control};
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 use bytes::Bytes;
 use prost::Message;
 
@@ -29,7 +29,7 @@ use sessions::{SessionId, Sessions};
 use shares::HourlyUsage;
 
 use crate::changes::Changes;
-use crate::dedup::{ANSWER_OVERHEAD_BYTES, Answers, Remembered};
+use crate::dedup::{ANSWER_OVERHEAD_BYTES, DedupTable, Recorded};
 use crate::record::{CorruptRecord, Record, TableId};
 use crate::table::Table;
 use crate::time::Timestamp;
@@ -263,7 +263,7 @@ impl System {
     fn sequence(&self, call: &Call) -> Option<Sequence> {
         call.header
             .sequence
-            .filter(|_| self.has_client_sessions() && !agora_sabotage::breaks(Promise::OnceOnly))
+            .filter(|_| self.has_client_sessions() && !agora_sabotage::breaks(Guarantee::OnceOnly))
     }
 
     fn session_id(&self, call: &Call, sequence: Sequence) -> SessionId {
@@ -272,14 +272,14 @@ impl System {
     }
 
     /// Looks up a call. `answers` holds the keys that callers chose.
-    pub fn look_up(&self, answers: &mut Answers, now: Timestamp, call: &Call) -> Lookup {
+    pub fn look_up(&self, answers: &mut DedupTable, now: Timestamp, call: &Call) -> Lookup {
         // A session's call is there too if it was first applied by version 2.
-        match answers.recall(&call.key, &call.fingerprint) {
-            Remembered::Answered(response) => return Lookup::Answered(response),
-            Remembered::Reused => return Lookup::Reused,
-            Remembered::Full if !self.has_client_sessions() => return Lookup::Full,
-            Remembered::New if !self.has_client_sessions() => return Lookup::New,
-            Remembered::New | Remembered::Full => {}
+        match answers.look_up(&call.key, &call.fingerprint) {
+            Recorded::Answered(response) => return Lookup::Answered(response),
+            Recorded::Reused => return Lookup::Reused,
+            Recorded::Full if !self.has_client_sessions() => return Lookup::Full,
+            Recorded::New if !self.has_client_sessions() => return Lookup::New,
+            Recorded::New | Recorded::Full => {}
         }
         if let Some(sequence) = self.sequence(call) {
             let id = self.session_id(call, sequence);
@@ -298,7 +298,7 @@ impl System {
 
     /// Whether deduplicating a command with an idempotency key may read the history store. The calls of client
     /// sessions do not, as long as no caller has chosen a key.
-    pub fn dedup_reads_history(&self, answers: &Answers, command: &[u8]) -> bool {
+    pub fn dedup_reads_history(&self, answers: &DedupTable, command: &[u8]) -> bool {
         !answers.is_empty() || !self.has_client_sessions() || System::header(command, || 0).sequence.is_none()
     }
 
@@ -312,7 +312,7 @@ impl System {
     }
 
     /// Records the response to a call that was new.
-    pub fn record(&mut self, answers: &mut Answers, now: Timestamp, call: &Call, response: &[u8]) {
+    pub fn record(&mut self, answers: &mut DedupTable, now: Timestamp, call: &Call, response: &[u8]) {
         if let Some(sequence) = self.sequence(call) {
             self.sessions.record(now, self.session_id(call, sequence), call, sequence, response);
             return self.sessions.expire(now, self.date_ms(now) / 1000, EXPIRED_PER_RECORD);
@@ -354,12 +354,12 @@ impl System {
         self.usage.expire(now, most);
     }
 
-    fn dedup_bytes(&self, answers: &Answers) -> u64 {
+    fn dedup_bytes(&self, answers: &DedupTable) -> u64 {
         answers.bytes() + self.usage.bytes()
     }
 
     /// For [`StateMachine::system`](crate::StateMachine::system).
-    pub fn summary(&self, answers: &Answers) -> Summary {
+    pub fn summary(&self, answers: &DedupTable) -> Summary {
         Summary { dedup_bytes: self.dedup_bytes(answers), ..self.summary_without_answers() }
     }
 

@@ -4,7 +4,7 @@ use agora_proto::{SessionPool, key_hash};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{ANSWERS_BYTES_MAX, encode};
+use crate::{DEDUP_BYTES_MAX, encode};
 
 const HOUR: u64 = 3_600_000;
 const START: u64 = 500_000 * HOUR;
@@ -12,7 +12,7 @@ const BUDGET: u64 = 1 << 20;
 
 struct Subject {
     system: System,
-    answers: Answers,
+    answers: DedupTable,
     now: u64,
 }
 
@@ -43,7 +43,7 @@ impl Subject {
     fn at_version_2() -> Self {
         Subject {
             system: System::default(),
-            answers: Answers::new(TableId(1), ANSWERS_BYTES_MAX),
+            answers: DedupTable::new(TableId(1), DEDUP_BYTES_MAX),
             now: START,
         }
     }

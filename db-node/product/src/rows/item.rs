@@ -1,6 +1,6 @@
 //! The item row and its key.
 
-use agora_machine::{Amendable, Serial};
+use agora_machine::{HasDelta, Serial};
 use agora_proto::common::ItemId;
 use agora_proto::v1::product as proto;
 use serde::{Deserialize, Serialize};
@@ -85,10 +85,10 @@ pub struct Item {
     pub created: u64,
 }
 
-impl Amendable for Item {
-    type Amendment = (Listing, [u64; 5]);
+impl HasDelta for Item {
+    type Delta = (Listing, [u64; 5]);
 
-    fn amendment(&self) -> Self::Amendment {
+    fn delta(&self) -> Self::Delta {
         // Exhaustive, so that a new field forces a decision on whether deltas carry it.
         let Item {
             seller: _,
@@ -106,9 +106,9 @@ impl Amendable for Item {
         (listing, [price_cents, quantity, reserved, thumbs_up, thumbs_down])
     }
 
-    fn amend(&mut self, amendment: Self::Amendment) {
+    fn apply_delta(&mut self, delta: Self::Delta) {
         (self.listing, [self.price_cents, self.quantity, self.reserved, self.thumbs_up, self.thumbs_down]) =
-            amendment;
+            delta;
     }
 }
 

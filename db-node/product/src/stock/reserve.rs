@@ -11,7 +11,7 @@ use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, RESERVATION_HOLD};
 use agora_proto::v1::product::ReserveLine;
 use agora_proto::v1::product::response::Body;
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 
 use crate::bounds::{FORGET_ALONG, MARKS_MAX, RESERVATIONS_MAX};
 use crate::rows::books::Movement;
@@ -150,7 +150,7 @@ impl ProductDb {
 
     fn release(&mut self, now: Timestamp, id: PurchaseId, held: &Reservation) -> Arc<Reservation> {
         for line in &held.lines {
-            if !agora_sabotage::breaks(Promise::UnitsComeBack) {
+            if !agora_sabotage::breaks(Guarantee::UnitsComeBack) {
                 self.move_units(line.item, Movement::Unhold, line.quantity.into());
             }
         }

@@ -21,7 +21,7 @@ use std::ops::RangeBounds;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 
 use crate::error::StorageError;
 use crate::lock::DirectoryLock;
@@ -272,7 +272,7 @@ impl Log {
     /// # Errors
     /// The disk failed. Unsynced writes may be lost, and all later writes and syncs fail.
     pub fn sync(&self) -> Result<(), StorageError> {
-        if agora_sabotage::breaks(Promise::Durability) {
+        if agora_sabotage::breaks(Guarantee::Durability) {
             return Ok(());
         }
         let segments = self.segments();

@@ -12,7 +12,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 
 use super::file_segment::FileSegment;
 use super::index::Index;
@@ -108,7 +108,7 @@ impl Run {
             self.restart(is_missing_after(before));
         }
         let Contents { mut bytes, durable } = segment.contents()?;
-        if is_last && agora_sabotage::breaks(Promise::Durability) {
+        if is_last && agora_sabotage::breaks(Guarantee::Durability) {
             // Syncs were skipped, so simulate a power loss.
             let durable = frame::durable(&bytes, number).max(durable);
             bytes.iter_mut().skip(durable).for_each(|byte| *byte = 0);

@@ -91,7 +91,7 @@ impl Member {
 
     fn slot_held_up(&self) -> Option<Reason> {
         let since = self.sequencing.turn_since()?;
-        let is_late = self.now.monotonic >= since + self.config.timing.hold_up;
+        let is_late = self.now.monotonic >= since + self.config.timing.stall_timeout;
         let is_a_gap = self.highest_known() > self.log.last();
         self.blame_next_owner().filter(|_| is_late && !is_a_gap)
     }
@@ -106,7 +106,7 @@ impl Member {
     /// owner. A gap counts too: the only member that has the slot may not hear NACKs.
     pub(super) fn stalled_since(&self) -> Option<Duration> {
         let timing = &self.config.timing;
-        let limit = timing.hold_up.max(timing.silence.saturating_add(timing.change_timeout));
+        let limit = timing.stall_timeout.max(timing.silence.saturating_add(timing.change_timeout));
         self.sequencing.turn_since().filter(|since| self.now.monotonic.saturating_sub(*since) >= limit)
     }
 
@@ -167,7 +167,7 @@ impl Member {
     }
 
     fn is_held_up_too(&self, slot: Slot) -> bool {
-        let half = self.config.timing.hold_up / 2;
+        let half = self.config.timing.stall_timeout / 2;
         let is_late = self.sequencing.turn_since().is_some_and(|since| self.now.monotonic >= since + half);
         is_late && self.log.last().next() == slot
     }

@@ -107,7 +107,7 @@ impl Member {
         // The coordinator must exist, because it receives the promise. The initial log can neither predate
         // the group nor contain slots of a later epoch.
         let is_possible = epoch.coordinator.0 < self.config.members
-            && (Epoch::FOUNDING..=epoch).contains(&target.base().0)
+            && (Epoch::BOOTSTRAP..=epoch).contains(&target.base().0)
             && target.last_epoch() <= epoch;
         if !(is_sorted && ids_are_valid && is_possible) {
             self.counters.malformed += 1;
@@ -253,7 +253,7 @@ impl Member {
 
     /// The group's initial base, if this member is empty and the source's log was never purged.
     fn initial_base(&self, start: &Start) -> Option<Base> {
-        let is_whole = start.target.base() == (Epoch::FOUNDING, Slot(0));
+        let is_whole = start.target.base() == (Epoch::BOOTSTRAP, Slot(0));
         (self.is_empty() && is_whole).then(|| Base::founded(MemberList::clone(&start.first)))
     }
 
@@ -308,7 +308,8 @@ impl Member {
         let Some(transition) = self.change.transition.as_ref().filter(|_| self.is_empty()) else { return };
         let timing = &self.config.timing;
         // The progress of a snapshot transfer is not visible here.
-        let limit = if transition.part.tip.is_some() { 2 * timing.change_timeout } else { timing.hold_log };
+        let limit =
+            if transition.part.tip.is_some() { 2 * timing.change_timeout } else { timing.log_retention };
         if self.now.monotonic >= self.change.last_progress + limit {
             self.stash_transition();
             self.promised = self.accepted;
@@ -430,7 +431,7 @@ impl Member {
             let timing = &self.config.timing;
             // Slowness takes longer to detect than a crash, so a futile readmission costs more.
             let is_slow = start.why == Some(Reason::Slow { member });
-            let first = if is_slow { timing.put_out * Timing::SLOW_BACKOFF_FACTOR } else { timing.put_out };
+            let first = if is_slow { timing.excluded * Timing::SLOW_BACKOFF_FACTOR } else { timing.excluded };
             self.peers.get_mut(member).exclusion.start(self.now.monotonic, first, timing);
         }
     }

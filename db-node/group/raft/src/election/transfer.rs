@@ -30,8 +30,8 @@ pub(crate) async fn transfer_leadership(view: &View, proposer: &Proposer) {
         drop(drained);
         let mut changes = view.leader_changes();
         let elected = changes.wait_for(|leader| leader.term > term && leader.node.is_some());
-        let handed_over = timeout(TRANSFER_TIMEOUT, elected).await.is_ok();
-        tracing::info!(%successor, handed_over, "requested a leadership transfer");
+        let transferred = timeout(TRANSFER_TIMEOUT, elected).await.is_ok();
+        tracing::info!(%successor, transferred, "requested a leadership transfer");
     }
 }
 

@@ -18,7 +18,7 @@ use agora_group_replica::membership::REMOVED;
 use agora_group_replica::replica::{QUERY_CHUNK, Replica, Response, respond};
 use agora_group_replica::runtime;
 use agora_machine::Timestamp;
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 use futures::future::{Either, select};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -118,7 +118,7 @@ impl Reads {
     /// Waits until the state includes every write acknowledged before this call. Frees `slot` once the read
     /// index is known. Returns the valid speculative results, for a prefix of the batch.
     async fn read_barrier(&self, batch: &[Query], slot: Option<Slot>) -> Result<Vec<Response>, String> {
-        if agora_sabotage::breaks(Promise::FreshReads) {
+        if agora_sabotage::breaks(Guarantee::FreshReads) {
             return Ok(Vec::new());
         }
         if self.view.is_removed() {

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use agora_sabotage::Promise;
+use agora_sabotage::Guarantee;
 use agora_storage::{Log, LogBatch, StorageError};
 use parking_lot::Mutex;
 use prost::Message;
@@ -127,7 +127,7 @@ impl Lineage {
         let mut record = self.record.lock();
         let is_unknown = |seen: &Seen| seen.node == me.to_bits() && !record.may_have_issued(seen.stamp);
         // A sabotaged fsync loses stamps too, but it is the checkers that have to find that bug.
-        let is_sabotaged = || agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Promise::Durability);
+        let is_sabotaged = || agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Guarantee::Durability);
         if seen.iter().any(is_unknown) && !is_sabotaged() {
             record.is_old_copy = true;
             self.is_old_copy.store(true, Ordering::Relaxed);

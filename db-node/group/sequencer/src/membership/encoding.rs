@@ -118,7 +118,7 @@ mod tests {
             let id = RequestId { sender: MemberId(0), incarnation: Incarnation(1), local_seq: 1 };
             let request = |command: &Bytes| Arc::new(Request { id, commands: vec![command.clone()] });
             let (requests, change) = (commands.iter().map(request).collect(), resize.map(Into::into));
-            enrolled(&Delivery { slot: Slot(9), epoch: Epoch::FOUNDING, time_ms: 0, requests, change })
+            enrolled(&Delivery { slot: Slot(9), epoch: Epoch::BOOTSTRAP, time_ms: 0, requests, change })
         };
         let (note, other) = (note(member, &identity), Bytes::from_static(b"x"));
         let last = [other.clone(), note.clone()];
