@@ -157,9 +157,13 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     file.log.max_cluster_version = None;
     std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
     for group in ["customer", "product"] {
-        assert_progress();
-        restart(&format!("{group}-1"), &file.data);
-        let held = format!("version {old_version} (upgrade waits for {group}-2, {group}-3)");
+        for number in [1, 2] {
+            assert_progress();
+            restart(&format!("{group}-{number}"), &file.data);
+        }
+        // Longer than the others would wait for a member that is lost.
+        tokio::time::sleep(std::time::Duration::from_secs(7)).await;
+        let held = format!("version {old_version} (upgrade waits for {group}-3)");
         until(&held, || {
             text(&cluster(&["status"], &file.data).stdout)
                 .split_whitespace()
@@ -167,10 +171,7 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
                 .join(" ")
                 .contains(&held)
         });
-        for number in [2, 3] {
-            assert_progress();
-            restart(&format!("{group}-{number}"), &file.data);
-        }
+        restart(&format!("{group}-3"), &file.data);
     }
     until_version(&file, CLUSTER_VERSION);
     assert_progress();

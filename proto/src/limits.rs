@@ -85,6 +85,5 @@ pub const EVENT_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The longest that a call may wait for an order event.
 pub const EVENT_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The cluster version of the last release. Frontends send its commands, and so are ready only from it on. No older
-/// build can be a member of a group, so a majority suffices to reach it.
+/// The cluster version of the last release. Frontends send its commands, and so are ready only from it on.
 pub const RELEASED_CLUSTER_VERSION: u32 = 12;

@@ -125,7 +125,9 @@ pub fn is_unsettled(status: &ClusterStatus, checkup: &Checkup) -> bool {
     let can_elect = |role| is_majority(role, status.voting(role).filter(may_serve).count());
     let has_elected = |role| is_majority(role, status.voting(role).filter(|node| node.ready).count());
     let mut frontends = status.processes.iter().filter(|it| !it.role.is_group() && it.up).filter(may_serve);
-    Role::GROUPS.into_iter().any(|role| can_elect(role) && !has_elected(role))
+    Role::GROUPS
+        .into_iter()
+        .any(|role| can_elect(role) && (!has_elected(role) || outdated(status, checkup, role).is_some()))
         || can_elect(Role::Customer) && can_elect(Role::Product) && frontends.any(|it| !it.ready)
 }
 
@@ -186,19 +188,23 @@ fn database(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Le
         .or_else(|| tier(status, checkup, role))
 }
 
+/// The ledger's cluster version that adds refunds.
+const REFUNDS_SINCE: u32 = 8;
+
 /// A group that serves, but does not know the frontends' commands yet.
 fn outdated(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, String)> {
     let node = status.of_role(role).filter(|node| node.ready).max_by_key(|node| node.cluster_version)?;
-    let version = node.cluster_version.filter(|version| *version < RELEASED_CLUSTER_VERSION)?;
-    let (level, waiting) = match role {
-        Role::Financial => (Level::Degraded, "refunds may wait"),
-        _ => (Level::Unavailable, "the frontends wait"),
+    let (needed, level, waiting) = match role {
+        Role::Financial => (REFUNDS_SINCE, Level::Degraded, "refunds"),
+        _ => (RELEASED_CLUSTER_VERSION, Level::Unavailable, "the frontends"),
     };
-    let held_by = node.version_held_by.clone().unwrap_or_default().join(", ");
+    let version = node.cluster_version.filter(|version| *version < needed)?;
+    let held_by = node.version_held_by.as_ref().filter(|names| !names.is_empty());
     let problem = format!(
-        "{}: at cluster version {version}, and {waiting} for {RELEASED_CLUSTER_VERSION}, which a majority must accept; \
-         start {held_by} with this build, and without a lower `log.max_cluster_version`",
-        tier_name(role)
+        "{}: at cluster version {version}, and {waiting} wait for {needed}; run {} with this build, and without a \
+         lower `log.max_cluster_version`",
+        tier_name(role),
+        held_by.map_or("its members".into(), |names| names.join(", "))
     );
     Some((level, problem))
 }

@@ -2,7 +2,7 @@
 //! deduplication budget and the date. A group in which nothing changes writes no reports.
 //!
 //! The version rises once all members accept it. A member that is lost for good would hold it back for ever, so up to
-//! the version of the last release, which every build that can join implements, a majority reports for the absent.
+//! the version of the last release, which frontends need, a majority reports for those that it can't reach.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ const FRESH: Duration = Duration::from_secs(1);
 /// A clock offset that has moved less is not reported again.
 const OFFSET_STEP_MS: u64 = 500;
 
-/// Members that start together get this long to report for themselves.
-const ABSENT_AFTER: Duration = Duration::from_secs(2);
+/// How long a member must be unreachable before the others report for it.
+const ABSENT_AFTER: Duration = Duration::from_secs(5);
 
 /// The fixed fields of a member's report.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +56,9 @@ impl Reporter {
                 sleep(POLL).await;
                 continue;
             };
-            let absent = for_the_absent(&report, &system.cluster);
+            let unreachable =
+                Vec::from_iter(group.diagnostics().unreachable.iter().map(|(id, _)| *id as u64));
+            let absent = for_the_absent(&report, &system.cluster, &unreachable);
             held_since = held_since.or(Some(began)).filter(|_| !absent.is_empty());
             if held_since.is_some_and(|since| since.elapsed() >= ABSENT_AFTER) {
                 for report in absent {
@@ -101,16 +103,20 @@ impl Reporter {
     }
 }
 
-/// The reports that take the group to the version of the last release, once a majority with this member accepts it.
+/// The reports that take the group to the version of the last release, once a majority with this member accepts it, and
+/// all others are unreachable.
 /// They leave the clock offset and the budget where they are, and a member that returns replaces its own.
-fn for_the_absent(own: &Report, cluster: &ClusterState) -> Vec<Report> {
+fn for_the_absent(own: &Report, cluster: &ClusterState, unreachable: &[u64]) -> Vec<Report> {
     let accepts = |member: &u64| {
         cluster.report_of(*member).is_some_and(|it| it.max_version >= RELEASED_CLUSTER_VERSION)
     };
     let absent: Vec<u64> = cluster.members.keys().copied().filter(|member| !accepts(member)).collect();
     let has_majority =
         own.max_version >= RELEASED_CLUSTER_VERSION && 2 * absent.len() < cluster.members.len();
-    if cluster.version >= RELEASED_CLUSTER_VERSION || !has_majority {
+    if cluster.version >= RELEASED_CLUSTER_VERSION
+        || !has_majority
+        || !absent.iter().all(|it| unreachable.contains(it))
+    {
         return Vec::new();
     }
     let report = |member| Report {
@@ -154,7 +160,7 @@ mod tests {
     use super::*;
 
     /// The version in force once the first member has reported for the absent. 0 stands for one that never reported.
-    fn version_reached(accepted: &[u32]) -> u32 {
+    fn version_reached(accepted: &[u32], unreachable: &[u64]) -> u32 {
         let members = Vec::from_iter(0..accepted.len() as u64);
         let report = |member: u64| Report {
             member,
@@ -168,20 +174,22 @@ mod tests {
         for report in members.iter().copied().map(report).filter(|report| report.max_version > 0) {
             apply(&mut system, report);
         }
-        for report in for_the_absent(&report(0), system.cluster()) {
+        for report in for_the_absent(&report(0), system.cluster(), unreachable) {
             apply(&mut system, report);
         }
-        assert!(for_the_absent(&report(0), system.cluster()).is_empty(), "nothing is repeated");
+        assert!(for_the_absent(&report(0), system.cluster(), unreachable).is_empty(), "nothing is repeated");
         system.cluster().version
     }
 
     #[test]
-    fn only_a_majority_reaches_the_released_version_without_the_others() {
+    fn a_majority_reaches_the_released_version_only_without_the_unreachable() {
         const NEW: u32 = RELEASED_CLUSTER_VERSION;
-        assert_eq!(version_reached(&[NEW, NEW, 4]), NEW);
-        assert_eq!(version_reached(&[NEW, 0, NEW, 8, NEW]), NEW);
-        assert_eq!(version_reached(&[NEW, 4, 4]), 4);
-        assert_eq!(version_reached(&[NEW, NEW, 4, 4]), 4);
-        assert_eq!(version_reached(&[4, NEW, NEW]), 4, "a member that is held back speaks for nobody");
+        assert_eq!(version_reached(&[NEW, NEW, 4], &[2]), NEW);
+        assert_eq!(version_reached(&[NEW, NEW, 4], &[]), 4, "one that runs speaks for itself");
+        assert_eq!(version_reached(&[NEW, 0, NEW, 8, NEW], &[1, 3]), NEW);
+        assert_eq!(version_reached(&[NEW, 4, NEW, 8, NEW], &[1]), 4);
+        assert_eq!(version_reached(&[NEW, 4, 4], &[1, 2]), 4);
+        assert_eq!(version_reached(&[NEW, NEW, 4, 4], &[2, 3]), 4);
+        assert_eq!(version_reached(&[4, NEW, NEW], &[0]), 4, "a member that is held back speaks for nobody");
     }
 }
