@@ -129,8 +129,7 @@ pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode 
 fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let (name, reach) = (arguments.plan, arguments.reach());
     anyhow::ensure!(
-        reach == Reach::Everything
-            || !matches!(name, Kind::Gray | Kind::Power | Kind::Membership | Kind::Mishaps),
+        reach == Reach::Everything || !name.has_own_steps(),
         "the plan `{name}` must start its own cluster: leave out --cluster"
     );
     if name == Kind::Power {

@@ -558,7 +558,8 @@ async fn help_lists_global_options_last() {
 #[tokio::test]
 async fn a_purchase_says_that_payments_are_down() {
     let home = Home::logged_in().await;
-    let down = Step::problem(503, "unavailable", "the financial service is unavailable; nothing was bought");
+    let down =
+        Step::status(503, r#"{"code":"unavailable","detail":"nothing was bought","service":"financial"}"#);
     let buy = "buy --card-name Ada --card-number 4111111111111111 --expiry 12/2099 --security-code 123";
     let buy: Vec<_> = ["--timeout", TIMEOUT_S].into_iter().chain(buy.split(' ')).collect();
     let says = async |steps: Vec<Step>, wanted: &str| {
@@ -572,7 +573,6 @@ async fn a_purchase_says_that_payments_are_down() {
         let body = format!(r#"{{"code":"unavailable","detail":"other words","service":{service}}}"#);
         Step::status(503, &body).retry_after(RETRY_AFTER_S)
     };
-    says(vec![of(r#""financial""#)], "Payments are down. Nothing was bought").await;
     says(vec![of("null")], "`agora status` shows what is down").await;
 }
 

@@ -18,11 +18,12 @@ use agora_proto::peer::{Hello, Packet, packet};
 use agora_proto::raft::raft_request;
 use agora_proto::snapshot::Chunk;
 use agora_proto::{broadcast, database, raft};
+use futures::TryStreamExt;
 use prost::Message;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Streaming};
 
 const STATUS: &str = "/agora.v1.database.Database/Status";
 const CHANGE_SEAT: &str = "/agora.v1.database.Database/ChangeSeat";
@@ -72,7 +73,7 @@ async fn customer_nodes_reject_garbage_and_keep_serving() {
         ] {
             let mut replies =
                 link(*address, introduce(from, vec![]), vec![payload(0, &frame)]).await.unwrap();
-            assert_eq!(replies.message().await.unwrap_err().code(), code);
+            assert_eq!(replies.try_next().await.unwrap_err().code(), code);
         }
         assert_rejects_bad_address_books(*address, from, introduce).await;
         assert_eq!(buyer(&pinned, "first").await, Some(id), "{me}");
@@ -154,10 +155,10 @@ async fn assert_rejects_bad_address_books(
         (vec![good.clone(); 1 << 16], "exceeds"),
     ];
     for (moved, why) in invalid {
-        let refused = link(address, introduce(from, moved), vec![]).await.unwrap_err();
+        let refused = link(address, introduce(from, moved), vec![]).await.err().unwrap();
         assert!(refused.contains(why), "{refused}");
     }
-    let refused = link(address, introduce("customer-9", vec![good]), vec![]).await.unwrap_err();
+    let refused = link(address, introduce("customer-9", vec![good]), vec![]).await.err().unwrap();
     assert!(refused.contains("is not member"), "{refused}");
 }
 
@@ -233,7 +234,7 @@ async fn assert_rejects_bad_raft_messages(address: SocketAddr, hello: Packet) {
     let invalid = (2..).zip(invalid).map(|(id, body)| payload(id, &raft::RaftRequest { body }));
     let mut replies = link(address, hello.clone(), invalid.collect()).await.unwrap();
     for _ in &because {
-        let reply = replies.message().await.unwrap().unwrap();
+        let reply = replies.try_next().await.unwrap().unwrap();
         let because = because[usize::try_from(reply.id).unwrap() - 2];
         assert!(
             matches!(&reply.body, Some(packet::Body::Failed(why)) if why.contains(because)),
@@ -243,28 +244,36 @@ async fn assert_rejects_bad_raft_messages(address: SocketAddr, hello: Packet) {
     let forward = Body::Forward(raft::Forward { commands: vec![vec![0; TOO_LARGE].into()] });
     let forward = payload(2, &raft::RaftRequest { body: Some(forward) });
     let mut replies = link(address, hello, vec![forward]).await.unwrap();
-    assert_eq!(replies.message().await.unwrap_err().code(), Code::OutOfRange);
+    assert_eq!(replies.try_next().await.unwrap_err().code(), Code::OutOfRange);
 }
 
 /// The hello of the member after `to`.
 fn hello(nodes: &Nodes, to: u64, protocol: &str, rules: u32, extension: Vec<u8>) -> Packet {
     let (cluster, from) = (nodes.file.cluster.clone(), ((to + 1) % 3) << 48);
     let hello = Hello { cluster, protocol: protocol.into(), rules, from, to, extension: extension.into() };
-    Packet { id: 0, body: Some(packet::Body::Hello(hello)) }
+    Packet { id: 2, body: Some(packet::Body::Hello(hello)) }
 }
 
 fn payload(id: u64, message: &impl Message) -> Packet {
     Packet { id, body: Some(packet::Body::Payload(message.encode_to_vec().into())) }
 }
 
-/// The replies to these packets, or why the hello is refused.
-async fn link(address: SocketAddr, hello: Packet, packets: Vec<Packet>) -> Result<Streaming<Packet>, String> {
+/// The replies to these packets without the acknowledgements of progress, or why the hello is refused.
+async fn link(
+    address: SocketAddr,
+    hello: Packet,
+    packets: Vec<Packet>,
+) -> Result<impl futures::Stream<Item = tonic::Result<Packet>>, String> {
     let packets = tokio_stream::iter(std::iter::once(hello).chain(packets));
     let mut replies = PeerClient::new(channel(address).await).link(packets).await.unwrap().into_inner();
     let Some(packet::Body::HelloReply(reply)) = replies.message().await.unwrap().unwrap().body else {
         panic!("no handshake")
     };
-    if reply.refused_because.is_empty() { Ok(replies) } else { Err(reply.refused_because) }
+    if reply.refused_because.is_empty() {
+        Ok(replies.try_filter(|it| std::future::ready(it.body.is_some())))
+    } else {
+        Err(reply.refused_because)
+    }
 }
 
 /// An oversized message ends a client's stream.

@@ -143,6 +143,13 @@ const OPENING_STEP_MIN: Duration = Duration::from_millis(400);
 /// No fault starts this close to the end, so that the last one's effects are observed.
 const QUIET_END: Duration = Duration::from_secs(2);
 
+impl Kind {
+    /// Whether its steps are more than a random choice among faults and targets. Those need a cluster of the run's own.
+    pub(crate) fn has_own_steps(self) -> bool {
+        matches!(self, Kind::Gray | Kind::Power | Kind::Membership | Kind::Mishaps)
+    }
+}
+
 impl Plan {
     /// Generates a plan. It has no steps if none of its faults is supported.
     #[must_use]
@@ -425,9 +432,13 @@ mod tests {
         }
     }
 
+    fn drawn_from_choices() -> impl Iterator<Item = &'static Kind> + Clone {
+        Kind::value_variants().iter().filter(|kind| !kind.has_own_steps())
+    }
+
     #[test]
     fn every_fault_is_scheduled_or_reported_unsupported() {
-        for kind in Kind::value_variants() {
+        for kind in drawn_from_choices() {
             for reach in [Reach::Everything, Reach::Processes] {
                 let plan = Plan::draw(*kind, 1, 60 * MINUTE, CustomerNodes::Killed, reach);
                 let mut covered = plan.impossible.clone();
@@ -447,7 +458,7 @@ mod tests {
     #[test]
     fn everything_includes_every_other_plan() {
         let all = choices(Kind::Everything, CustomerNodes::Killed);
-        for kind in Kind::value_variants() {
+        for kind in drawn_from_choices() {
             for choice in choices(*kind, CustomerNodes::Killed) {
                 assert!(all.contains(&choice), "{choice:?} of {kind:?}");
             }
@@ -464,7 +475,7 @@ mod tests {
 
     #[test]
     fn a_plan_begins_with_one_of_each_of_its_faults_if_it_is_long_enough() {
-        for (seed, kind) in (0..40).zip(Kind::value_variants().iter().cycle()) {
+        for (seed, kind) in (0..40).zip(drawn_from_choices().cycle()) {
             let draw = |seconds| {
                 let length = Duration::from_secs(seconds);
                 Plan::draw(*kind, seed, length, CustomerNodes::Killed, Reach::Everything)

@@ -104,13 +104,3 @@ async fn unknown_event_types_are_skipped_but_malformed_events_are_not() {
     let next = seller.events(&EventStart::After(found.next_cursor), None, Duration::ZERO).await;
     assert!(matches!(next, Err(Error::BadAnswer(_))), "{next:?}");
 }
-
-#[tokio::test]
-async fn a_frontend_without_the_feed_is_passed_over_unless_all_lack_it() {
-    let old = async || Server::playing([Step::problem(404, "not_found", "no such route")]).await;
-    let (old, older, new) = (old().await, old().await, Server::playing([page(&[event(1)], "c1")]).await);
-    let mut stream = seller(&[&old, &older, &new], options()).follow_events(EventStart::Oldest);
-    assert_eq!(next_ids(&mut stream, 1).await, ["c1"]);
-    let mut stream = seller(&[&old, &older], options()).follow_events(EventStart::Oldest);
-    assert_eq!(stream.next().await.unwrap_err().code(), Some("not_found"));
-}

@@ -116,7 +116,9 @@ fn an_import_adds_only_what_is_missing() {
 
 #[test]
 fn only_an_approval_or_inherited_data_satisfies_a_witness() {
-    let verified = |ledger: &Ledger, id: &str| ask(ledger, requests::verify_witness(id.into())).is_ok();
+    let verified = |ledger: &Ledger, id: &str| {
+        ask(ledger, agora_proto::ledger::query::Body::VerifyWitness(id.into()).into()).is_ok()
+    };
     let ledger = &mut Ledger::default();
     authorize(ledger, "approved", 5, "a").unwrap();
     authorize(ledger, "declined", 5, "").unwrap();

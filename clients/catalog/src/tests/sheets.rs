@@ -43,18 +43,14 @@ fn legacy_encodings_are_detected() {
         "Pão",
         "Þór",
         "Caffè",
-        "£5 mug",
         "¿Qué?",
-        "m³ box",
         "Blåbær",
-        "Œuf",
         "½in nut",
         "Mug™",
         "Tom’s",
     ];
     let others = [
         (WINDOWS_1250, "Łyżka"),
-        (WINDOWS_1250, "Książka"),
         (WINDOWS_1250, "Nůž na pečivo, příborový"),
         (WINDOWS_1251, "Ложка чайная"),
         (WINDOWS_1253, "Κουτάλι σούπας"),
@@ -69,11 +65,16 @@ fn legacy_encodings_are_detected() {
 }
 
 #[test]
-fn a_garbled_guess_is_refused() {
-    let file = WINDOWS_1250.encode("Title,Price,Qty\nStół,1,1").0;
-    match Import::read(&file, &ImportOptions::default()) {
-        Ok(import) => assert_eq!(import.offers[0].item.name, "Stół"),
-        Err(why) => assert!(why.contains("\"Stó³\"") && why.contains("--encoding"), "{why}"),
+fn a_guess_from_one_word_is_shown_and_the_option_settles_it() {
+    let western = ["£5 mug", "m³ box", "Œuf"].map(|name| (WINDOWS_1252, name));
+    for (encoding, name) in western.into_iter().chain([(WINDOWS_1250, "Książka"), (WINDOWS_1250, "Stół")])
+    {
+        let text = format!("{HEADER}\n{name},1,,new,1,1");
+        let file = encoding.encode(&text).0;
+        let guessed = read(&file);
+        assert_noted(&guessed, &format!("If \"{}\" looks wrong", guessed.offers[0].item.name));
+        let named = valid(&file, &options(|it| it.encoding = Some(encoding.name().into())));
+        assert_eq!(named.offers[0].item.name, name);
     }
 }
 

@@ -70,8 +70,14 @@ impl Stream {
     }
 
     async fn exchange(&mut self, request: Body) -> Body {
-        self.requests.send(Packet { id: 1, body: Some(request) }).await.unwrap();
-        timeout(TIMEOUT, self.replies.next()).await.unwrap().unwrap().unwrap().body.unwrap()
+        // In a hello, the id is the transport version.
+        self.requests.send(Packet { id: 2, body: Some(request) }).await.unwrap();
+        loop {
+            // A packet without a body acknowledges progress.
+            if let Some(body) = timeout(TIMEOUT, self.replies.next()).await.unwrap().unwrap().unwrap().body {
+                return body;
+            }
+        }
     }
 }
 
