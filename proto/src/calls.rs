@@ -192,6 +192,7 @@ mod tests {
         let next = field(ranked.next().unwrap(), b"");
         assert!(M::is_unknown_call(&next) && M::is_unknown_call(&[field(101, b""), next.clone()].concat()));
         for known in calls {
+            assert!(M::peek(&field(known, b"")).is_some(), "a call must be a message or a string");
             assert!(!M::is_unknown_call(&[next.clone(), field(known, b"")].concat()));
         }
         for garbage in [vec![], vec![0xff], field(99, b""), [next, vec![0xff]].concat()] {

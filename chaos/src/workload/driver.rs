@@ -159,7 +159,7 @@ impl Driver {
             && !self.give_up.is_cancelled()
             && (error.code().is_none_or(|code| code == "purchase_failed") || error.may_have_happened())
         {
-            self.recorder.add_error_at(start_ns, error);
+            self.recorder.add_error(start_ns, error);
         }
     }
 

@@ -48,7 +48,7 @@ sets=$(kube get statefulsets --selector "$servers" --output \
 [ -n "$sets" ] || fail "namespace $namespace has no release $release"
 pods=()
 while read -r set replicas containers; do
-    [[ $containers = *gate* ]] || fail "$set is from an older chart: run helm upgrade first"
+    [[ $containers = *gate* ]] || fail "$set is from an older chart: restore into a new release"
     [ "$replicas" -gt 0 ] || fail "$set is scaled to zero: scale it up first"
     for ((ordinal = 0; ordinal < replicas; ordinal++)); do pods+=("$set-$ordinal"); done
 done <<<"$sets"

@@ -24,7 +24,7 @@ use crate::process::{Place, Process, Spec};
 /// Consecutive failed probes after which a node counts as down. A single one may be a stall.
 const PROBES_UNTIL_DOWN: usize = 3;
 
-/// The outcome of [`Cluster::move_node`].
+/// The outcome of [`Cluster::relocate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Moved {
     /// The node runs on this machine and has rejoined its group.

@@ -79,7 +79,6 @@ fn next_node(nodes: &Nodes, turn: usize, connector: &Connector) -> Option<(usize
     Some((*index, connector.channel(node).ok()?))
 }
 
-/// `None` also for an older release, whose group can't have been resized.
 async fn inspect(channel: Channel) -> Option<Inspection> {
     let mut client = DiagnosticsClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
     Some(timeout(POLL_TIMEOUT, client.inspect(InspectRequest {})).await.ok()?.ok()?.into_inner())

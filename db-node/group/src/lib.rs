@@ -1,7 +1,7 @@
 //! A replicated state machine behind one handle.
 //!
 //! [`GroupHandle`] executes encoded commands and queries linearizably, over either rotating-sequencer atomic
-//! broadcast ([`broadcast`]) or openraft ([`raft`]). The crate drives any
+//! broadcast or openraft, as [`Replication`] says. The crate drives any
 //! `agora_machine::StateMachine`, and knows nothing of the marketplace or its clients.
 //!
 //! Three crates below it keep the protocols apart: `agora-group-raft`, `agora-group-sequencer`, and

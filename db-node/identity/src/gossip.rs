@@ -60,7 +60,7 @@ impl Report {
 pub struct Gossip {
     /// How many nodes its cluster file lists for each of [`Store::ALL`].
     listed: [usize; 3],
-    /// The partner runs, but can't be asked: it lacks the service, or refuses this node's certificate.
+    /// The partner runs, but can't be asked: it refuses this node's certificate.
     pub is_partner_mute: bool,
     /// Oldest first, with the times of their arrival.
     reports: Vec<(Duration, Report)>,

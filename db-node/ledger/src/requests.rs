@@ -17,8 +17,8 @@ pub fn charge(transaction_id: String, amount_cents: u64, authorization_id: Strin
 
 /// Records a decision, unless the transaction has one.
 pub fn authorize(charge: Charge, card_fingerprint: [u8; 4]) -> Command {
-    let mut authorize = Authorize::default();
-    (authorize.charge, authorize.card_fingerprint) = (Some(charge), u32::from_be_bytes(card_fingerprint));
+    let authorize =
+        Authorize { charge: Some(charge), card_fingerprint: u32::from_be_bytes(card_fingerprint) };
     Command::from(command::Body::Authorize(authorize))
 }
 
@@ -61,11 +61,6 @@ pub fn get_totals() -> Query {
 /// Asks for the [`Total`](crate::Total) of the refunds.
 pub fn get_refund_total() -> Query {
     Query::from(query::Body::GetRefundTotal(Empty::default()))
-}
-
-/// Asks whether this is the ledger of a shop that has this transaction on record as paid.
-pub fn verify_witness(transaction_id: String) -> Query {
-    Query::from(query::Body::VerifyWitness(transaction_id))
 }
 
 pub(crate) fn parse_command(bytes: &[u8]) -> Result<command::Body, Malformed> {

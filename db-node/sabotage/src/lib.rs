@@ -35,6 +35,7 @@ pub enum Guarantee {
     WholeEpochs,
 }
 
+#[cfg(feature = "armed")]
 impl Guarantee {
     /// The value of `AGORA_SABOTAGE` that selects it.
     #[must_use]

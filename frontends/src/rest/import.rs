@@ -163,8 +163,8 @@ async fn listed(context: &Context, seller_id: u64) -> Result<Listings, Problem> 
     let (mut listings, mut after) = (Listings::default(), None);
     loop {
         let list = ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after };
-        let page = lookup::page(&context.databases, context.deadline, &query::Body::ListDescribedItems(list))
-            .await?;
+        let page =
+            lookup::page(&context.databases, context.deadline, query::Body::ListDescribedItems(list)).await?;
         for listed in page.items {
             let (id, item) = row(listed.item.unwrap_or_default());
             listings.insert(id, &item, &details(listed.details.unwrap_or_default(), listed.category_name));

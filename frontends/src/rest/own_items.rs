@@ -48,7 +48,7 @@ pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<J
             None => Query::SearchItemsOfSeller(SearchItemsOfSeller { page, text: text.clone() }),
         };
         DescribedItemPage { items, next_item: after, .. } =
-            lookup::page(&context.databases, context.deadline, &query).await?;
+            lookup::page(&context.databases, context.deadline, query).await?;
         if !items.is_empty() || after.is_none() {
             break;
         }

@@ -93,7 +93,7 @@ async fn find(context: &Context, query: &RawQuery) -> Result<ItemPage, Problem> 
     let (request, mut position) = read(query)?;
     let mut items = Vec::new();
     for _ in 0..SCANS_MAX {
-        let page = lookup::page(&context.databases, context.deadline, &request.query(position)?).await?;
+        let page = lookup::page(&context.databases, context.deadline, request.query(position)?).await?;
         let by_rank = page.next_search.map(|at| (at.matched.into(), at.created));
         (items, position) = (page.items, by_rank.or(page.next_price.map(|at| (at.price_cents, at.created))));
         if !items.is_empty() || position.is_none() {

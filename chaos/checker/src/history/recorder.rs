@@ -96,7 +96,7 @@ impl Recorder {
     }
 
     /// Counts a call that got no response, even if it is then retried.
-    pub(crate) fn add_error(&self, error: &Error) {
+    pub fn add_error(&self, start_ns: u64, error: &Error) {
         // Strip what varies: the frontend, the attempts and the duration.
         let text = error.to_string();
         let kind = text.split([':', '(']).next().unwrap_or_default().trim().to_owned();
@@ -104,13 +104,7 @@ impl Recorder {
         if state.errors.len() < ERRORS_MAX || state.errors.contains_key(&kind) {
             *state.errors.entry(kind).or_default() += 1;
         }
-    }
-
-    /// Like [`Self::add_error`], and remembers when the call began.
-    pub fn add_error_at(&self, start_ns: u64, error: &Error) {
-        self.add_error(error);
-        let last = &mut self.state.lock().last_error;
-        *last = last.take().max(Some((start_ns, error.to_string())));
+        state.last_error = state.last_error.take().max(Some((start_ns, text)));
     }
 
     /// The error of a call that began at `from_ns` or later, and got no response.

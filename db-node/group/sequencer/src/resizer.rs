@@ -160,7 +160,7 @@ impl Resizer {
         let attempt = async {
             let _guard = self.attempt.lock().await;
             match self.judge(change).await {
-                Ok(request) => self.transfer_leadership(request).await,
+                Ok(request) => self.send_to_driver(request).await,
                 Err(decided) => decided,
             }
         };
@@ -199,7 +199,7 @@ impl Resizer {
         Ok(Request { member, enroll, judged_by })
     }
 
-    /// A state machine without system tables has no cluster version, and no older release.
+    /// A state machine without system tables has no cluster version.
     fn check_version(&self) -> Result<(), Changed> {
         match self.group.system().map(|system| system.cluster.version) {
             Some(version) if version < RESIZABLE_VERSION => Err(Changed::Refused(format!(
@@ -224,7 +224,7 @@ impl Resizer {
         })
     }
 
-    async fn transfer_leadership(&self, request: Request) -> Changed {
+    async fn send_to_driver(&self, request: Request) -> Changed {
         let (answer, answered) = oneshot::channel();
         // If the driver has exited, `answer` is dropped.
         let _ = self.events.send(Event::Resize { request, answer }).await;

@@ -102,9 +102,6 @@ impl DedupTable {
         found.unwrap_or(if self.queue.bytes >= self.bytes_max { Recorded::Full } else { Recorded::New })
     }
 
-    /// Does nothing.
-    pub fn prefetch<'a>(&self, _keys: impl Iterator<Item = &'a Hash>) {}
-
     /// Whether the key is recorded with this fingerprint.
     pub fn matches(&self, key: &Hash, fingerprint: &Hash) -> bool {
         self.find(key, |row| row.has_fingerprint(fingerprint)) == Some(true)

@@ -14,13 +14,13 @@ pub async fn by_ids(
     deadline: Instant,
     ids: Vec<ItemId>,
 ) -> Result<Vec<DescribedItem>, Failure> {
-    Ok(page(databases, deadline, &Query::GetDescribedItems(GetItems { ids })).await?.items)
+    Ok(page(databases, deadline, Query::GetDescribedItems(GetItems { ids })).await?.items)
 }
 
 pub async fn page(
     databases: &Databases,
     deadline: Instant,
-    query: &Query,
+    query: Query,
 ) -> Result<DescribedItemPage, Failure> {
-    expected!(product::DescribedItemPage, databases.query_product(deadline, query.clone()).await?)
+    expected!(product::DescribedItemPage, databases.query_product(deadline, query).await?)
 }
