@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::disks::Disks;
 use super::fault::{Count, Fault, Means, Target};
-use super::plan::{Plan, Step};
+use super::plan::Plan;
+use super::step::Step;
 use super::timeline::{Happening, Timeline};
 use crate::liveness::Stalls;
 use crate::subject::{Subject, SubjectError};

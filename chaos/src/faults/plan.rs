@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use agora_runtime::{Links, Role};
-use agora_workload::network::Gray;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -13,8 +12,9 @@ use rand::{Rng, SeedableRng};
 use serde::Serialize;
 
 use super::fault::{Fault, Means, Target};
-use super::mishaps::{self, Mishap};
+use super::mishap_steps;
 use super::special;
+use super::step::{Step, milliseconds};
 
 /// The kind of fault plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -78,39 +78,6 @@ pub enum Reach {
     Processes,
 }
 
-/// One fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Step {
-    /// The offset from the start of the plan.
-    #[serde(serialize_with = "milliseconds", rename = "at_ms")]
-    pub at: Duration,
-    /// The fault.
-    pub fault: Fault,
-    /// Its target.
-    pub target: Target,
-    /// A random number that selects among candidate processes.
-    pub pick: u32,
-    /// Whether to wait for an available target instead of skipping the step.
-    pub patient: bool,
-    /// The fault's duration.
-    #[serde(serialize_with = "milliseconds", rename = "lasts_ms")]
-    pub lasts: Duration,
-    /// The gray failure that is injected in place of the fault, which is the nearest plain one.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "gray_name")]
-    pub(crate) gray: Option<Gray>,
-    /// The same for a mishap.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "mishap_name")]
-    pub(crate) mishap: Option<Mishap>,
-}
-
-fn gray_name<S: serde::Serializer>(gray: &Option<Gray>, to: S) -> Result<S::Ok, S::Error> {
-    gray.map(|gray| gray.name()).serialize(to)
-}
-
-fn mishap_name<S: serde::Serializer>(mishap: &Option<Mishap>, to: S) -> Result<S::Ok, S::Error> {
-    mishap.map(|mishap| mishap.name()).serialize(to)
-}
-
 /// A run's faults, in time order.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Plan {
@@ -164,7 +131,7 @@ impl Plan {
             Kind::Gray => special::gray_steps(length, &mut rng),
             Kind::Power => special::power_steps(length, &mut rng),
             Kind::Membership => special::membership_steps(length, &mut rng),
-            Kind::Mishaps => mishaps::steps(length, &mut rng),
+            Kind::Mishaps => mishap_steps::steps(length, &mut rng),
             _ => random_steps(&choices, length, &mut rng),
         };
         let links = if reach == Reach::Everything { links(kind, seed) } else { Links::default() };
@@ -354,10 +321,6 @@ fn choices(kind: Kind, customer: CustomerNodes) -> Vec<(Fault, Target)> {
 fn is_possible(fault: Fault, reach: Reach) -> bool {
     let by_this_build = agora_sabotage::ARMED || !matches!(fault.means(), Means::Sabotage(_));
     by_this_build && (reach == Reach::Everything || fault.is_of_process())
-}
-
-fn milliseconds<S: serde::Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_u128(duration.as_millis())
 }
 
 #[cfg(test)]

@@ -15,9 +15,10 @@ use tokio::process::Command;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::files;
 use super::operator::Operator;
 use super::verdict::{expect_serving, expect_status};
-use super::{Mishap, files};
+use crate::faults::mishap::Mishap;
 use crate::faults::{Fault, Happening, InjectError};
 use crate::subject::SubjectError;
 

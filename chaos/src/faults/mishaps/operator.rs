@@ -15,8 +15,9 @@ use futures::future::try_join_all;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::files;
 use super::verdict::{POLL_INTERVAL, expect_unhealthy};
-use super::{Mishap, files};
+use crate::faults::mishap::Mishap;
 use crate::faults::{Fault, Happening, InjectError, Injector, Step};
 use crate::subject::SubjectError;
 

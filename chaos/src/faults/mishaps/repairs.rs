@@ -9,10 +9,11 @@ use agora_proto::alarm::Kind;
 use agora_storage::Repair;
 use tokio::time::{Instant, sleep};
 
+use super::files;
 use super::operator::Operator;
 use super::verdict::{POLL_INTERVAL, expect_healthy, expect_unhealthy};
-use super::{Mishap, files};
 use crate::faults::InjectError;
+use crate::faults::mishap::Mishap;
 use crate::subject::SubjectError;
 
 /// The longest runs of a victim between kills. Under load, they end about when it starts, catches up and compares.
