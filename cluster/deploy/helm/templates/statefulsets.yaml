@@ -2,19 +2,11 @@
 {{- $name := printf "%s-%s" $.Release.Name $component }}
 {{- $labels := include "agora.labels" (list $ $component) | fromYaml | toJson }}
 {{- $public := and $values.serviceType $.Values.publicTlsSecret }}
-{{- $strategies := list (dict "type" "RollingUpdate") }}
+{{- $strategy := dict "type" "RollingUpdate" }}
 {{- if $values.storage }}
 {{- /* See rollout.yaml. The null clears what the API server filled in for a RollingUpdate. */}}
-{{- $strategies = list (dict "type" "OnDelete" "rollingUpdate" nil) }}
-{{- /*
-Server-side apply clears only fields that it has set. So a set from chart 0.1.0 is applied twice, first with a
-partition above all its pods.
-*/}}
-{{- if include "agora.isFromFirstChart" (list $ $component) }}
-{{- $strategies = prepend $strategies (dict "type" "RollingUpdate" "rollingUpdate" (dict "partition" 9)) }}
+{{- $strategy = dict "type" "OnDelete" "rollingUpdate" nil }}
 {{- end }}
-{{- end }}
-{{- range $strategy := $strategies }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -104,7 +96,6 @@ spec:
     - metadata: {name: data}
       spec: {{- include "agora.claim" (list $ .) | nindent 8 }}
   {{- end }}
-{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
