@@ -1,9 +1,10 @@
 //! Upgrades: a full stop from release 70edfea, and a cluster version that rises under load.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, Cents, SellerClient};
@@ -16,8 +17,8 @@ use agora_storage::{Directory, Identity};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::{
-    Launcher, TIMEOUT, cluster, done, restart, serve, small_cluster_of, text, until, until_health,
-    until_replicas_agree, write,
+    Launcher, TIMEOUT, done, run_in, serve, small_cluster_of, until, until_health, until_replicas_agree,
+    write,
 };
 use crate::market::{card, lamp, log_in, now_ms, set_clocks, until_version};
 
@@ -102,9 +103,23 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     // The last version with history in the state store, so that the upgrade migrates it.
     let old_version = 5;
     file.log.max_cluster_version = Some(old_version);
-    // They would not get ready at this version.
-    (file.buyer, file.seller) = Default::default();
-    let _launcher = Launcher::up(&write(&file, directory.path()));
+    // Without a launcher, which would wait for the frontends.
+    let root = directory.path();
+    let start = |file: &ClusterConfig, name: &str| serve(file, root, |_, other| other == name);
+    let mut nodes: BTreeMap<_, _> =
+        file.processes().map(|(_, name, _)| (name.to_owned(), start(&file, name))).collect();
+    let until_status = |words: &str, wanted: &str, count| {
+        until(wanted, || {
+            let status = run_in(root, &format!("{words} --config small.toml")).1;
+            status.split_whitespace().collect::<Vec<_>>().join(" ").matches(wanted).count() >= count
+        })
+    };
+    until_health(
+        root,
+        "--config small.toml",
+        2,
+        &["customer database: at cluster version 5", "product database: at cluster version 5"],
+    );
     let products: Database<Product> = agora_workload::connect(&file).unwrap();
     let customers: Database<Customer> = agora_workload::connect(&file).unwrap();
 
@@ -132,7 +147,8 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
                 matches!(&added, Some(product::response::Body::ItemRegistered(it)) if it.quantity == round),
                 "{added:?}"
             );
-            let [username, display_name, password_hash] = [(); 3].map(|()| format!("user{round}"));
+            let [username, display_name] = [(); 2].map(|()| format!("user{round}"));
+            let password_hash = "$hash".into();
             let account =
                 customer::CreateAccount { role: Role::Buyer.into(), username, display_name, password_hash };
             let create = customer::Command {
@@ -155,28 +171,24 @@ async fn nodes_move_to_the_next_version_one_at_a_time_under_load() {
     };
 
     file.log.max_cluster_version = None;
-    std::fs::write(file.data.join("cluster.toml"), file.to_toml().unwrap()).unwrap();
+    let mut restart = |name: String| {
+        assert_progress();
+        nodes.remove(&name);
+        nodes.insert(name.clone(), start(&file, &name));
+    };
     for group in ["customer", "product"] {
-        for number in [1, 2] {
-            assert_progress();
-            restart(&format!("{group}-{number}"), &file.data);
-        }
+        restart(format!("{group}-1"));
+        until_status("status", &format!("(upgrade waits for {group}-2, {group}-3)"), 1);
+        restart(format!("{group}-2"));
         // Longer than the others would wait for a member that is lost.
-        tokio::time::sleep(std::time::Duration::from_secs(7)).await;
-        let held = format!("version {old_version} (upgrade waits for {group}-3)");
-        until(&held, || {
-            text(&cluster(&["status"], &file.data).stdout)
-                .split_whitespace()
-                .collect::<Vec<_>>()
-                .join(" ")
-                .contains(&held)
-        });
-        restart(&format!("{group}-3"), &file.data);
+        tokio::time::sleep(Duration::from_secs(7)).await;
+        until_status("status", &format!("version {old_version} (upgrade waits for {group}-3)"), 1);
+        restart(format!("{group}-3"));
     }
-    until_version(&file, CLUSTER_VERSION);
+    until_health(root, "--config small.toml", 0, &[]);
+    until_status("status", &format!("version {CLUSTER_VERSION}"), 2);
     assert_progress();
     stop.cancel();
     load.await.unwrap();
-    until_replicas_agree("customer", 3, &file.data);
-    until_replicas_agree("product", 3, &file.data);
+    until_status("status --verify", "replicas: all 3 agree", 2);
 }

@@ -48,7 +48,10 @@ pub fn small_cluster_of(customer_nodes: usize, product_nodes: usize, data: &Path
 /// Writes the file next to the data.
 pub fn write(file: &ClusterConfig, directory: &Path) -> PathBuf {
     let path = directory.join("small.toml");
-    std::fs::write(&path, file.to_toml().unwrap()).unwrap();
+    // Renamed into place, because a process that is starting may read it.
+    let staged = path.with_extension("new");
+    std::fs::write(&staged, file.to_toml().unwrap()).unwrap();
+    std::fs::rename(staged, &path).unwrap();
     path
 }
 
