@@ -12,11 +12,10 @@ use agora_checker::readings::{
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, SellerClient};
 use agora_db_client::{Customer, Database, Product};
-use agora_net::Dialer;
 use agora_proto::v1::customer::query::Body;
 use agora_proto::v1::customer::{self, GetUnfinished};
 use agora_proto::v1::product::{GetTotals, Query, query, response};
-use agora_runtime::{Role, Tls};
+use agora_runtime::Role;
 use anyhow::{Context, bail};
 use futures::future::join_all;
 use serde::Deserialize;
@@ -173,10 +172,9 @@ impl Collector {
 
     async fn ledger(&self) -> anyhow::Result<Payments> {
         let url = format!("{}/ledger", self.cluster.endpoints().financial.trim_end_matches('/'));
-        let credentials = self.cluster.config().credentials(Tls::ADMIN)?;
-        let http =
-            Dialer::new(credentials.as_ref(), Role::Financial.into()).http().timeout(CALL_WITHIN).build()?;
-        let answer = http.get(url).send().await.and_then(reqwest::Response::error_for_status);
+        let http = self.cluster.config().dialer(Role::Financial)?.http().build()?;
+        let answer =
+            http.get(url).timeout(CALL_WITHIN).send().await.and_then(reqwest::Response::error_for_status);
         answer.context("can't read the ledger")?.json().await.context("can't parse the ledger")
     }
 

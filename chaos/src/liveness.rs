@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_admin::{Access, tier_name};
+use agora_admin::tier_name;
 use agora_checker::check::Check;
 use agora_checker::history::{Action, Answer, Event, Recorder};
 use agora_frontends::payment::{PaymentClient, PaymentTimeouts};
@@ -183,7 +183,7 @@ fn database_writer(canary: Canary) -> Writer {
 /// Voids the same unpaid transaction over and over, which goes through the log and moves no money.
 fn ledger_writer(cluster: Subject) -> anyhow::Result<Writer> {
     let mut known = cluster.config();
-    let dialer = Access::for_cluster(&known)?.dialer(Role::Financial);
+    let dialer = known.dialer(Role::Financial)?;
     let timeouts = PaymentTimeouts { request: STALL_MAX, ..PaymentTimeouts::default() };
     let mut client = PaymentClient::for_cluster(&known, timeouts, &dialer)?;
     Ok(Box::new(move || {

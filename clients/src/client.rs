@@ -1,5 +1,6 @@
 //! The client handle, idempotency keys, and the calls that both roles share.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -63,7 +64,8 @@ impl<R: Role> std::fmt::Debug for Client<R> {
 impl<R: Role> Client<R> {
     /// Creates a client for the given frontends (`http://host:port`), which must all serve this role.
     ///
-    /// Connections are opened on first use. `https` servers are verified against the system's roots.
+    /// Connections are opened on first use. A bare `host:port` means `https`, except on loopback. Such servers are
+    /// verified against the system's roots.
     ///
     /// # Errors
     /// [`Error::Configuration`] if `servers` is empty or contains an invalid address.
@@ -179,7 +181,7 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `bad_credentials`.
     pub async fn login(&self, username: &str, password: &str) -> Result<Session, Error> {
-        self.open_session(&Credentials { username, password, token_format: None }).await
+        Ok(self.open_session(username, password, None).await?.0)
     }
 
     /// Like [`login`](Self::login), but the token is a signed JWT.
@@ -187,19 +189,26 @@ impl<R: Role> Client<R> {
     /// # Errors
     /// `bad_credentials`.
     pub async fn login_with_jwt(&self, username: &str, password: &str) -> Result<Session, Error> {
-        self.open_session(&Credentials { username, password, token_format: Some("jwt") }).await
+        Ok(self.open_session(username, password, Some("jwt")).await?.0)
     }
 
-    async fn open_session(&self, credentials: &Credentials<'_>) -> Result<Session, Error> {
+    /// Also returns the cluster's frontends of this role, if it names them.
+    pub(crate) async fn open_session(
+        &self,
+        username: &str,
+        password: &str,
+        token_format: Option<&'static str>,
+    ) -> Result<(Session, BTreeSet<String>), Error> {
+        let credentials = &Credentials { username, password, token_format };
         let request = Request::with_password(Method::POST, "/sessions").json(credentials)?;
-        let OpenedSession { token, buyer_id, seller_id, idle_timeout_s } =
+        let OpenedSession { token, buyer_id, seller_id, idle_timeout_s, frontends } =
             self.write(request.with_purpose(Purpose::Login)).await?;
         // The other role's frontends serve this route too, but their sessions are useless to this client.
         let user_id = R::id(buyer_id, seller_id).ok_or_else(|| {
             Error::BadAnswer(format!("{} is not a frontend for {}", self.server(), R::PEOPLE))
         })?;
         self.set_token(Some(token.clone()));
-        Ok(Session { token, user_id, idle_timeout_s })
+        Ok((Session { token, user_id, idle_timeout_s }, frontends))
     }
 
     /// Changes the password, and ends the user's other sessions.

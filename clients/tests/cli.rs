@@ -51,12 +51,23 @@ impl Home {
             "buyer" => env!("CARGO_BIN_EXE_buyer"),
             _ => env!("CARGO_BIN_EXE_seller"),
         };
+        self.join_cluster(program, server);
         let mut command = Command::new(path);
         command.args(args).env_clear();
         command.env("XDG_STATE_HOME", self.directory.path().join("state"));
         command.env(format!("AGORA_{}_SERVERS", program.to_uppercase()), server);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         command
+    }
+
+    /// Each scripted server stands for a further frontend of the session's cluster.
+    fn join_cluster(&self, program: &str, servers: &str) {
+        let read = std::fs::read(self.session(program)).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        let Some::<Value>(mut session) = read else { return };
+        if let Some(known) = session["servers"].as_array_mut() {
+            known.extend(servers.split(',').map(Value::from));
+            std::fs::write(self.session(program), session.to_string()).unwrap();
+        }
     }
 
     async fn run_with_input(&self, program: &str, server: &str, args: &[&str], input: &str) -> Output {
@@ -303,19 +314,25 @@ async fn a_command_begins_at_the_frontend_that_answered_the_last_one() {
 }
 
 #[tokio::test]
-async fn only_its_own_cluster_invalidates_a_stored_session() {
+async fn a_token_goes_only_to_the_frontends_of_its_login() {
     let home = Home::new();
-    let ended = || Step::problem(401, "invalid_session", "no such session");
-    let own = Server::playing([Step::status(201, LOGIN), ended()]).await;
-    let other = Server::playing([ended()]).await;
+    let sibling =
+        Server::playing([Step::ok(CART), Step::problem(401, "invalid_session", "no such session")]).await;
+    let login = LOGIN.replace('}', &format!(r#","frontends":["{}"]}}"#, sibling.url()));
+    let own = Server::playing([Step::status(201, &login)]).await;
+    let other = Server::playing([Step::problem(401, "missing_token", "log in")]).await;
     assert_eq!(code(&home.run("buyer", &own.url(), &["login", "ada", "--password", "secret"]).await), 0);
-    for (server, command, is_kept) in
-        [(&other, "cart", true), (&other, "logout", true), (&own, "cart", false)]
-    {
-        let output = home.run("buyer", &server.url(), &[command]).await;
-        assert!(code(&output) == 1 && stderr(&output).contains("Log in again"), "{}", stderr(&output));
-        assert_eq!(home.session("buyer").exists(), is_kept, "{command}");
+    for command in ["cart", "logout"] {
+        let output = home.run("buyer", "", &[command, "--server", &other.url()]).await;
+        let refusal = format!("not logged in at {}", other.url());
+        assert!(code(&output) == 1 && stderr(&output).contains(&refusal), "{}", stderr(&output));
     }
+    assert!(other.seen().iter().all(|request| request.authorization.is_none()));
+    for (exit_code, is_kept) in [(0, true), (1, false)] {
+        assert_eq!(code(&home.run("buyer", "", &["cart", "--server", &sibling.url()]).await), exit_code);
+        assert_eq!(home.session("buyer").exists(), is_kept);
+    }
+    assert_eq!(sibling.seen()[0].authorization.as_deref(), Some("Bearer t-9"));
 }
 
 #[tokio::test]

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use agora_clients::model::Page;
 use agora_clients::{BuyerClient, ItemId, SellerClient};
-use agora_db_client::{Customer, Database, Options, Product, Schema};
+use agora_db_client::{Customer, Product, Schema};
 use agora_machine::CLUSTER_VERSION;
 use agora_proto::common::Role;
 use agora_proto::v1::{customer, product};
-use agora_runtime::{ClusterConfig, Endpoint};
+use agora_runtime::ClusterConfig;
 use bytes::Bytes;
 use tokio::time::sleep;
 
@@ -20,9 +20,8 @@ use crate::market::{card, lamp, log_in, now_ms, set_clocks, sign_up, until_versi
 
 const DAY_MS: i64 = 86_400_000;
 
-async fn execute<S: Schema>(nodes: &[Endpoint], command: S::Command) -> S::Response {
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address.clone())).collect();
-    let database = Database::<S>::new(nodes, Options::default(), Default::default());
+async fn execute<S: Schema>(file: &ClusterConfig, command: S::Command) -> S::Response {
+    let database = agora_workload::connect::<S>(file).unwrap();
     let response = database.execute(&command, Instant::now() + TIMEOUT).await.unwrap();
     assert_eq!(S::refusal(&response), None);
     response
@@ -34,7 +33,7 @@ async fn reserve(file: &ClusterConfig, purchase: u8, item: ItemId) -> u64 {
     let reserve = product::Reserve { purchase_id: vec![purchase; 16].into(), buyer_id: 1, lines };
     let command =
         product::Command { idempotency: None, body: Some(product::command::Body::Reserve(reserve)) };
-    match execute::<Product>(&file.product, command).await.body {
+    match execute::<Product>(file, command).await.body {
         Some(product::response::Body::Reservation(held)) => held.expires_ms,
         other => panic!("{other:?}"),
     }
@@ -54,7 +53,7 @@ async fn abandon_purchase(file: &ClusterConfig, item: ItemId) -> u64 {
             resume_only: false,
         }),
     ] {
-        execute::<Customer>(&file.customer, Command { body: Some(body), ..Command::default() }).await;
+        execute::<Customer>(file, Command { body: Some(body), ..Command::default() }).await;
     }
     reserve(file, 1, item).await
 }

@@ -105,7 +105,11 @@ async fn only_the_user_who_fills_the_table_gets_429() {
     let light: SellerClient = sign_up(&file.seller, "light").await;
 
     let nodes = vec![(file.product[0].name.clone(), file.product[0].address.clone())];
-    let database = Database::<Product>::new(nodes, Options::default(), Default::default());
+    let database = Database::<Product>::new(
+        nodes,
+        Options::default(),
+        file.dialer(agora_runtime::Role::Product).unwrap(),
+    );
     let remove_nothing = async |key: u32| {
         let body = command::Body::RemoveItem(RemoveItem { seller_id: 1, item: "9-9".parse().ok() });
         let idempotency = Some(Idempotency::new("test", &key.to_be_bytes(), &[]));

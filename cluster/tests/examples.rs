@@ -8,6 +8,7 @@ use agora_runtime::ClusterConfig;
 fn the_databases_of_the_three_machines_example_survive_the_loss_of_a_machine() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/three-machines.toml");
     let file = ClusterConfig::read(&path).unwrap();
+    file.refuse_exposure().unwrap();
     for group in [&file.customer, &file.product] {
         for machine in group.iter().map(|node| node.address.clone().host()) {
             let lost = group.iter().filter(|node| node.address.clone().host() == machine).count();

@@ -89,9 +89,7 @@ impl Shop {
 
     /// The product database's generation and progress, as this store has recorded them.
     async fn recorded_by(&self, role: Role) -> (u64, u64) {
-        let channel = tonic::transport::Endpoint::new(self.file.url(&self.file.endpoints(role)[0].address));
-        let described =
-            ShopClient::new(channel.unwrap().connect_lazy()).describe(DescribeRequest::default()).await;
+        let described = ShopClient::new(channel(&self.file, role)).describe(DescribeRequest::default()).await;
         let record = described.unwrap().into_inner().record.unwrap();
         record.holder(Store::Product).map(|holder| (holder.generation, holder.progress)).unwrap()
     }

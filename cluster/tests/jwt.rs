@@ -90,6 +90,15 @@ fn a_rotated_key_verifies_until_its_overlap_ends() {
     let mut shop = Shop::start();
     let old = shop.log_in(0, "old");
     assert_eq!(shop.accepted_by(&old), [true; 2]);
+    let claims =
+        base64::Engine::decode(&base64::prelude::BASE64_URL_SAFE_NO_PAD, old.split('.').nth(1).unwrap());
+    let claims: serde_json::Map<String, Value> = serde_json::from_slice(&claims.unwrap()).unwrap();
+    for claim in claims.values().filter_map(Value::as_str) {
+        // Also with the version of an opaque token.
+        let as_opaque: String =
+            claim.char_indices().map(|(at, it)| if at == 14 { '8' } else { it }).collect();
+        assert_eq!([claim, &as_opaque].map(|token| shop.accepted_by(token)), [[false; 2]; 2], "{claim}");
+    }
     shop.run("rotate-jwt-key");
     let new = shop.log_in(0, "new");
     assert_ne!(old.split('.').next(), new.split('.').next(), "the header names the key");

@@ -163,9 +163,9 @@ async fn an_emptied_ledger_takes_no_payment_until_its_charges_are_rebuilt() {
     let response = purchase.bearer_auth(buyer.token().unwrap()).json(&card).send().await.unwrap();
     assert_eq!(response.status(), 503);
     let url = file.url(&file.financial.members[0].address);
-    let mut ledger = ShopClient::new(tonic::transport::Endpoint::new(url.clone()).unwrap().connect_lazy());
+    let mut ledger = ShopClient::new(channel(&file, Role::Financial));
     let wanted = Wanted::Rebuild(ledger.describe(DescribeRequest::default()).await.unwrap().get_ref().group);
-    let totals = reqwest::Client::new().get(url + "/ledger").header(HEADER, wanted.to_header().unwrap());
+    let totals = ledger_http(&file).get(url + "/ledger").header(HEADER, wanted.to_header().unwrap());
     let totals: Value = totals.send().await.unwrap().json().await.unwrap();
     // A void is not confirmed either, since the real ledger may hold the charge.
     assert_eq!((&totals["approved"]["count"], &totals["voided_unseen"]), (&0.into(), &0.into()));
@@ -226,7 +226,8 @@ async fn recovery_voids_the_charge_of_an_aborted_purchase() {
     buyer.add_to_cart(item, 1).await.unwrap();
     buyer.purchase(&card()).await.unwrap_err();
     let url = file.url(&file.financial.members[0].address);
-    let snapshot = reqwest::get(url.clone() + SNAPSHOT_PATH).await.unwrap().bytes().await.unwrap();
+    let snapshot =
+        ledger_http(&file).get(url.clone() + SNAPSHOT_PATH).send().await.unwrap().bytes().await.unwrap();
     let aborted = agora_ledger::snapshot::read(&snapshot[..]).next().unwrap().unwrap().transaction_id;
 
     // A ledger in which that purchase is charged, as if its void were lost.
@@ -242,7 +243,14 @@ async fn recovery_voids_the_charge_of_an_aborted_purchase() {
         card: &Card { name, number, expiry, security_code },
         amount: Cents(2490),
     };
-    assert!(PaymentClient::new(url, PATIENT_PAYMENTS).unwrap().authorize(&payment).await.unwrap().approved);
+    assert!(
+        PaymentClient::with_dialer(url, PATIENT_PAYMENTS, &file.dialer(Role::Financial).unwrap())
+            .unwrap()
+            .authorize(&payment)
+            .await
+            .unwrap()
+            .approved
+    );
     assert_eq!(cluster(&["audit"], &file.data).status.code(), Some(1));
     assert!(done(&["recover", "financial"], &file.data).contains("Voided the charges of 1 aborted"));
     assert_eq!(audited_purchases(&file.data), 0);
@@ -272,8 +280,9 @@ fn members_that_the_file_lists_beside_an_existing_ledger_are_added() {
 
 #[test]
 fn init_replicates_the_ledger_across_three_hosts() {
+    let home = tempfile::tempdir().unwrap();
     let members = |words: &str| {
-        let printed = command_in(Path::new("."), words).output().unwrap().stdout;
+        let printed = command_in(home.path(), words).output().unwrap().stdout;
         let file = ClusterConfig::parse_toml(&text(&printed)).unwrap();
         let members = file.endpoints(Role::Financial).iter();
         members.map(|it| format!("{} {}", it.name, it.address)).collect::<Vec<_>>().join(", ")

@@ -4,6 +4,7 @@
 mod backup;
 mod bench;
 mod clocks;
+mod closed;
 mod common;
 mod damage;
 mod dedup;

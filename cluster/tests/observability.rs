@@ -83,7 +83,11 @@ fn metrics_and_health_checks_follow_the_cluster() {
     });
 
     let node = file.product.iter().find(|node| !dead.contains(&node.name)).unwrap();
-    let channel = runtime.block_on(node.address.endpoint().unwrap().connect()).unwrap();
+    let channel = runtime
+        .block_on(
+            file.dialer(agora_runtime::Role::Product).unwrap().connect(node.address.endpoint().unwrap()),
+        )
+        .unwrap();
     let health = || {
         runtime
             .block_on(HealthClient::new(channel.clone()).check(HealthCheckRequest::default()))

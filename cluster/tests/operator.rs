@@ -139,7 +139,16 @@ async fn a_reset_password_replaces_the_old_one_and_ends_the_sessions() {
         assert!(!is_done && said.contains(cause), "{said}");
     }
     seller.rating().await.unwrap();
+    let status = async |password| {
+        let login = serde_json::json!({"username": "bert", "password": password});
+        let url = file.url(&file.seller[0].address) + "/v1/sessions";
+        reqwest::Client::new().post(url).json(&login).send().await.unwrap().status()
+    };
+    while status("a guess").await != 429 {}
     assert_eq!(reset("seller", "cafe\u{301} au lait"), (true, String::new()));
+    for _ in 0..5 {
+        assert_ne!(status("a typo").await, 429, "the guesses were at the old password");
+    }
     assert_eq!(seller.rating().await.unwrap_err().code(), Some("invalid_session"));
     assert_eq!(seller.login("bert", PASSWORD).await.unwrap_err().code(), Some("bad_credentials"));
     seller.login("bert", "café au lait").await.unwrap();

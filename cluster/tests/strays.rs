@@ -79,7 +79,7 @@ impl Shop {
             let log = || fs::read_to_string(self.current.with_file_name(name)).unwrap();
             assert!(began.elapsed() < TIMEOUT, "{name}{path}: {last:?}, not {status} {words}\n{}", log());
             tokio::time::sleep(Duration::from_millis(20)).await;
-            if let Ok(response) = reqwest::get(&url).await {
+            if let Ok(response) = ledger_http(&self.file).get(&url).send().await {
                 last = (response.status().as_u16(), response.text().await.unwrap_or_default());
             }
         }

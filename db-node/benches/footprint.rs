@@ -37,6 +37,7 @@ async fn main() -> ExitCode {
 async fn measure() -> ExitCode {
     let (root, mut ports) = (tempfile::tempdir().expect("a directory"), FreePorts::claim(19).expect("ports"));
     let mut file = ClusterConfig::standard(root.path().into(), || ports.next().expect("a port").into());
+    file.insecure = true;
     file.keep_only(agora_runtime::Role::Financial);
     std::fs::write(file.data_of("cluster.toml"), file.to_toml().expect("TOML")).expect("a file");
 

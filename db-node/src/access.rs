@@ -1,21 +1,17 @@
 //! Authorization: which certificate role may call which gRPC method, and send which command.
 
-use std::sync::Arc;
-
 use agora_machine::Sender;
-use agora_net::{Caller, CertRole, grpc};
-use tonic::service::Routes;
+use agora_net::{Caller, CertRole, Guard, Proof};
 
-/// Guards all routes of a node whose peers have this role.
-pub(crate) fn guard(routes: axum::Router, peers: CertRole) -> Routes {
-    grpc::guard(routes, Arc::new(move |caller, path| authorize(caller, path, peers)))
+/// The guard of a node whose peers have this role.
+pub(crate) fn guard(proof: &Proof, peers: CertRole) -> Guard {
+    Guard::new(proof, move |caller, path| authorize(caller, path, peers))
 }
 
 fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> {
     match path {
         "/agora.v1.database.Database/Status" | "/agora.v1.alarm.Alarms/List" => Ok(()),
-        "/metrics" | "/healthz" | "/readyz" => Ok(()),
-        _ if path.starts_with("/grpc.health.") || path.starts_with("/grpc.reflection.") => Ok(()),
+        _ if path.starts_with("/grpc.reflection.") => Ok(()),
         _ if path.starts_with("/agora.v1.admin.Diagnostics/") => Ok(()),
         "/agora.v1.shop.Shop/Describe" => Ok(()),
         "/agora.v1.shop.Shop/Exchange" => {
@@ -38,7 +34,7 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
 
 /// Checks a call by its row in the database's table, which is looked up only for a caller that could be refused.
 pub(crate) fn authorize_call(caller: Caller, sender: impl FnOnce() -> Sender) -> Result<(), String> {
-    let is_operator = matches!(caller, Caller::Unauthenticated | Caller::Tls(Some(CertRole::Admin)));
+    let is_operator = matches!(caller, Caller::Plain | Caller::Tls(Some(CertRole::Admin)));
     if is_operator || sender() == Sender::Frontend { Ok(()) } else { caller.require(&[CertRole::Admin]) }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agora_group::{GroupHandle, Running, spawn};
 use agora_net::grpc::{Grpc, PREFACE_TIMEOUT, connections, secured};
-use agora_net::{Acceptor, Credentials, Dialer};
+use agora_net::{Acceptor, Dialer, Proof};
 use agora_runtime::{ClusterConfig, bind_server};
 use agora_storage::Directory;
 use anyhow::anyhow;
@@ -49,7 +49,7 @@ async fn start_and_serve(kind: Kind, name: String, run: Run) -> anyhow::Result<(
         spawn(agora_runtime::telemetry::serve(listener, probes.http()));
     }
     let opened = data::open(kind, &name, &run.config).await;
-    let node = Node::start(kind, &name, run, opened, server.credentials.as_ref(), probes).await?;
+    let node = Node::start(kind, &name, run, opened, &server.proof, probes).await?;
     // For scrapers. With TLS they negotiate HTTP/2, and dialers wait for the server to speak first.
     let accepts_http1 = matches!(server.acceptor, Acceptor::Plain);
     let incoming = secured(connections(server.listener, CONNECTIONS, PREFACE_TIMEOUT), server.acceptor);
@@ -61,7 +61,8 @@ pub(crate) struct Node {
     pub group: GroupHandle,
     pub guard: Guard,
     name: String,
-    routes: Routes,
+    routes: axum::Router,
+    access: agora_net::Guard,
     service: Service,
     /// `None` if the data is too corrupt to start from.
     member: Option<(Running, Upkeep)>,
@@ -103,12 +104,12 @@ impl Node {
         name: &str,
         run: Run,
         opened: anyhow::Result<Directory>,
-        credentials: Option<&Credentials>,
+        proof: &Proof,
         probes: Probes,
     ) -> anyhow::Result<Node> {
         let (config, stop) = (&*Arc::clone(&run.config), run.stop.clone());
         let (me, address) = (member::id_of(kind, config, name)?, &config.find(kind.role(), name)?.1.address);
-        let (mut routes, dialer) = (Routes::builder(), Dialer::new(credentials, kind.role().into()));
+        let (mut routes, dialer) = (Routes::builder(), Dialer::new(proof, kind.role().into()));
         let (group, member, size) =
             match load(kind, config, (me, name), opened, dialer.clone(), &mut routes).await {
                 Ok(Loaded { group, running, directory }) => {
@@ -138,8 +139,7 @@ impl Node {
             disk: Arc::new(move || Disk { bytes: size.bytes(), syncs: agora_storage::syncs() }),
         };
         let service = Service::guarded(group.clone(), Some(guard.clone()), options);
-        let keeper =
-            Keeper::new(kind, name, config, credentials, group.clone(), guard.clone(), service.clone());
+        let keeper = Keeper::new(kind, name, config, proof, group.clone(), guard.clone(), service.clone());
         routes.add_service(keeper.server());
         spawn(stop.clone().run_until_cancelled_owned(keeper.run().boxed()).map(drop));
         let repairer = Repairer::start(kind, name, run, dialer, group.clone(), service.clone()).await?;
@@ -153,19 +153,19 @@ impl Node {
         routes.add_service(agora_runtime::recorder::service());
         routes.add_service(service.diagnostics(Arc::new(warnings)));
         routes.add_service(service.admin(config.cluster.clone(), kind.barrier_query().into()));
-        let routes =
-            access::guard(routes.routes().into_axum_router().merge(probes.http()), kind.role().into());
+        let routes = routes.routes().into_axum_router().merge(probes.http());
+        let access = access::guard(proof, kind.role().into());
         tracing::info!(node = name, %address, database = kind.name(), "serving");
-        Ok(Node { group, guard, name: name.to_owned(), routes, service, member, stop })
+        Ok(Node { group, guard, name: name.to_owned(), routes, access, service, member, stop })
     }
 
     /// Serves until shutdown, or until the member fails. `http` is another server on the same group, which ends once
     /// it has drained after a shutdown.
     pub(crate) async fn serve(self, grpc: Grpc, http: Option<BoxFuture<'static, ()>>) -> anyhow::Result<()> {
-        let Node { name, routes, service, member, stop, .. } = self;
+        let Node { name, routes, access, service, member, stop, .. } = self;
         let running = member.as_ref().map(|(running, _)| running);
         let close = CancellationToken::new();
-        let mut server = tokio::spawn(grpc.serve(routes, close.clone()));
+        let mut server = tokio::spawn(grpc.serve(routes, access, close.clone()));
         let http = http.map(|http| AbortOnDropHandle::new(tokio::spawn(http)));
         let outcome = tokio::select! {
             () = stop.cancelled() => Ok(()),

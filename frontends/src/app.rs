@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_db_client::{CallError, Database, Options, ShopView};
-use agora_net::{CertRole, Credentials, Dialer};
+use agora_net::{CertRole, Dialer, Proof};
 use agora_proto::common::{Code, Role};
 use agora_proto::v1::customer::{self, GetSession, TouchSession, command, query, response};
 use agora_runtime::http::{Client, ConcurrencyLimit, Peer};
@@ -24,6 +24,7 @@ use crate::bank::Bank;
 use crate::databases::{Databases, Failure, Keyed, expected};
 use crate::feed::listeners::Listeners;
 use crate::idempotency::Scope;
+use crate::origins::Origins;
 use crate::payment::{PaymentClient, PaymentTimeouts};
 use crate::problem::Problem;
 use crate::rate_limit::RateLimiter;
@@ -78,6 +79,7 @@ pub struct App {
     pub purchases: TaskTracker,
     pub access_log: bool,
     pub shop: Shop,
+    pub(crate) origins: Origins,
 }
 
 impl App {
@@ -85,16 +87,12 @@ impl App {
     ///
     /// # Errors
     /// The password hasher or the payment client can't be set up.
-    pub fn new(
-        role: Role,
-        cluster: &ClusterConfig,
-        credentials: Option<&Credentials>,
-    ) -> anyhow::Result<Arc<Self>> {
+    pub fn new(role: Role, cluster: &ClusterConfig, proof: &Proof) -> anyhow::Result<Arc<Self>> {
         let nodes = |endpoints: &[Endpoint]| {
             endpoints.iter().map(|e| (e.name.clone(), e.address.clone())).collect::<Vec<_>>()
         };
         let options = || Options { moves: cluster.moves.clone(), ..Options::default() };
-        let dialer = |server| Dialer::new(credentials, server);
+        let dialer = |server| Dialer::new(proof, server);
         let view = ShopView::default();
         let databases = Databases {
             customer: Database::of_shop(
@@ -110,6 +108,7 @@ impl App {
         Ok(Arc::new(App {
             role,
             connections_max,
+            origins: Origins::new(cluster, role),
             listeners: Listeners::new(connections_max),
             payments: Bank::new(&payments, &view),
             view,
@@ -402,7 +401,7 @@ mod tests {
         let address = silent.local_addr().unwrap();
         let mut config = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
         config.admission.answer_within_ms = DATABASE_TIMEOUT.as_millis().try_into().unwrap();
-        let app = App::new(Role::Buyer, &config, None).unwrap();
+        let app = App::new(Role::Buyer, &config, &Default::default()).unwrap();
         let (mut parts, ()) = Request::builder().extension(Arrival(arrival)).body(()).unwrap().into_parts();
         let Ok(context) = Context::from_request_parts(&mut parts, &app).await;
         context

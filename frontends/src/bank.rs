@@ -95,7 +95,7 @@ mod tests {
         let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = frozen.local_addr().unwrap();
         let file = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
-        let app = App::new(Role::Buyer, &file, None).unwrap();
+        let app = App::new(Role::Buyer, &file, &Default::default()).unwrap();
         let now = tokio::time::Instant::now().into_std();
         let error = app.payments.refund("t", "r", Cents(5), now).await.unwrap_err();
         assert!(matches!(&error, PaymentError::Unknown(why) if why.ends_with("the deadline")), "{error}");

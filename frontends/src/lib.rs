@@ -14,6 +14,7 @@ mod bank;
 mod databases;
 mod feed;
 mod idempotency;
+mod origins;
 pub mod payment;
 mod problem;
 mod purchase;

@@ -347,6 +347,8 @@ fn cluster_file(shape: Shape, data: PathBuf, ports: &mut FreePorts) -> ClusterCo
     };
     ClusterConfig {
         cluster: "test".into(),
+        // These tests call the stores with bare clients.
+        insecure: true,
         data,
         customer: endpoints("customer", shape.nodes),
         product: endpoints("product", shape.nodes),

@@ -51,7 +51,13 @@ impl Service {
     }
 
     async fn post(&self, message: impl Into<reqwest::Body>) -> (StatusCode, String) {
-        let response = reqwest::Client::new().post(self.url()).body(message).send().await.unwrap();
+        let response = reqwest::Client::new()
+            .post(self.url())
+            .header("content-type", "text/xml")
+            .body(message)
+            .send()
+            .await
+            .unwrap();
         (response.status(), response.text().await.unwrap())
     }
 
@@ -249,8 +255,11 @@ async fn a_wrong_path_or_method_gets_a_hint() {
     let service = Service::start(data.path(), ALL).await;
     let http = reqwest::Client::new();
     for (request, status) in [
-        (http.put(service.url()), StatusCode::METHOD_NOT_ALLOWED),
-        (http.delete(format!("{}/ledger", service.url())), StatusCode::METHOD_NOT_ALLOWED),
+        (http.put(service.url()).header("content-type", "text/xml"), StatusCode::METHOD_NOT_ALLOWED),
+        (
+            http.delete(format!("{}/ledger", service.url())).header("content-type", "text/xml"),
+            StatusCode::METHOD_NOT_ALLOWED,
+        ),
         (http.get(format!("{}/nope", service.url())), StatusCode::NOT_FOUND),
     ] {
         let response = request.send().await.unwrap();

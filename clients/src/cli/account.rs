@@ -93,9 +93,14 @@ pub(super) async fn run<P: Program>(
             Output::new(human, &json!({ format!("{role}_id"): id }))
         }
         AccountCall::Login { username, password } => {
-            let session = client.login(&username, &password).await?;
-            let servers = client.servers().map(str::to_owned).collect();
-            let stored = StoredSession { username, user_id: session.user_id, token: session.token, servers };
+            let (session, mut servers) = client.open_session(&username, &password, None).await?;
+            servers.extend(client.servers().map(str::to_owned));
+            let stored = StoredSession {
+                username,
+                user_id: session.user_id,
+                token: session.token,
+                servers: servers.into_iter().collect(),
+            };
             file.save(&stored)?;
             let cart = if role == "buyer" { " The session starts with your saved cart, if any." } else { "" };
             let human = format!("Logged in as {} ({role} {}).{cart}", stored.username, stored.user_id);
@@ -106,17 +111,14 @@ pub(super) async fn run<P: Program>(
             )
         }
         AccountCall::Logout { everywhere } => {
-            let session = file.current().ok_or(CliError::NotLoggedIn)?;
+            let session = file.current().ok_or(CliError::NotLoggedIn(None))?;
             let username = &session.username;
             let outcome = if everywhere { client.logout_everywhere().await } else { client.logout().await };
-            let had_ended = |error: &Error| {
-                error.code() == Some("invalid_session") && session.belongs_to(client.server())
-            };
             let human = match outcome {
                 Ok(()) if everywhere => format!("Logged out {username} everywhere."),
                 Ok(()) => format!("Logged out {username}."),
                 // Success for a plain logout. With `--everywhere`, other sessions may still be open.
-                Err(error) if !everywhere && had_ended(&error) => {
+                Err(error) if !everywhere && error.code() == Some("invalid_session") => {
                     format!("The session of {username} had ended already.")
                 }
                 Err(error) => return Err(error.into()),
@@ -134,7 +136,7 @@ pub(super) async fn run<P: Program>(
             Output::new("The account is closed.", &json!({}))
         }
         AccountCall::Whoami => {
-            let session = file.current().ok_or(CliError::NotLoggedIn)?;
+            let session = file.current().ok_or(CliError::NotLoggedIn(None))?;
             let human = format!("{} ({role} {})", session.username, session.user_id);
             Output::new(
                 human,

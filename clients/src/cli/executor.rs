@@ -153,7 +153,7 @@ impl<P: Program> Executor<P> {
                 CliError::Call(Error::Refused { status, code, detail, field, repeated })
             }
             // So does a retry after the session is gone.
-            CliError::NotLoggedIn if is_write && needs_session && given.is_some() => {
+            CliError::NotLoggedIn(_) if is_write && needs_session && given.is_some() => {
                 CliError::Call(Error::Refused {
                     status: 401,
                     code: "missing_token".into(),
@@ -184,7 +184,11 @@ impl<P: Program> Executor<P> {
         key: Key<'_>,
         is_write: bool,
     ) -> Result<T, CliError> {
-        self.client.set_token(self.file.current().map(|session| session.token));
+        let session = self.file.current();
+        let stranger =
+            |it: &StoredSession| self.client.servers().find(|url| !it.servers.iter().any(|own| own == url));
+        let stranger = session.as_ref().and_then(stranger);
+        self.client.set_token(session.filter(|_| stranger.is_none()).map(|session| session.token));
         let last_call = LastCall::beside(&self.file, &P::METADATA);
         let sessions = is_write.then(|| last_call.take()).flatten().unwrap_or_default();
         let is_bulk = matches!(key, Key::Bulk);
@@ -213,13 +217,11 @@ impl<P: Program> Executor<P> {
         // Stays set after an interrupt: the `exit_on_interrupt` task may see the signal late, and must not
         // exit before the error is printed.
         self.in_call.store(matches!(outcome, Err(CliError::Interrupted { .. })), Ordering::SeqCst);
-        let is_same_cluster = |session: StoredSession| session.belongs_to(self.client.server());
-        if outcome.as_ref().is_err_and(is_invalid_session) && self.file.current().is_some_and(is_same_cluster)
-        {
+        if outcome.as_ref().is_err_and(is_invalid_session) {
             // Do not mask the call's error. If the file stays, the next call tries again.
             drop(self.file.forget());
         }
-        outcome.map_err(map_missing_token)
+        outcome.map_err(|error| map_missing_token(error, stranger))
     }
 }
 
@@ -233,9 +235,11 @@ async fn notify_if_slow() -> Infallible {
 }
 
 /// The server's message is about HTTP headers, which mean nothing to a CLI user.
-fn map_missing_token(error: CliError) -> CliError {
+fn map_missing_token(error: CliError, stranger: Option<&str>) -> CliError {
     match error {
-        CliError::Call(error) if error.code() == Some("missing_token") => CliError::NotLoggedIn,
+        CliError::Call(error) if error.code() == Some("missing_token") => {
+            CliError::NotLoggedIn(stranger.map(str::to_owned))
+        }
         error => error,
     }
 }

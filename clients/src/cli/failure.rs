@@ -36,8 +36,9 @@ pub(super) enum CliError {
     /// Some of an import's calls may have taken effect.
     #[error("the import stopped: {0}")]
     Unfinished(Error),
-    #[error("not logged in")]
-    NotLoggedIn,
+    /// With the server that the session's token was kept from, if that is the reason.
+    #[error("not logged in{}", .0.as_ref().map(|at| format!(" at {at}: the session is another server's")).unwrap_or_default())]
+    NotLoggedIn(Option<String>),
     /// Writing to standard output failed, for example on a full disk.
     #[error("the call succeeded, but its output can't be written: {0}")]
     NotWritten(std::io::Error),
@@ -49,7 +50,7 @@ impl CliError {
     pub fn exit_code(&self) -> u8 {
         match self {
             CliError::Call(error) if error.may_have_happened() => UNAVAILABLE,
-            CliError::Call(Error::Refused { .. }) | CliError::NotLoggedIn => REFUSED,
+            CliError::Call(Error::Refused { .. }) | CliError::NotLoggedIn(_) => REFUSED,
             CliError::Call(Error::Configuration(_)) | CliError::Local(_) | CliError::BadFile { .. } => USAGE,
             CliError::Call(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::BadAnswer(_)) => {
                 UNAVAILABLE
@@ -99,7 +100,7 @@ impl CliError {
             CliError::Call(Error::Configuration(_)) | CliError::Local(_) => "usage".into(),
             CliError::BadCertificate(_) | CliError::PaymentsDown(_) => "unavailable".into(),
             CliError::BadFile { .. } => "invalid_file".into(),
-            CliError::NotLoggedIn => "missing_token".into(),
+            CliError::NotLoggedIn(_) => "missing_token".into(),
             CliError::NotWritten(_) => "not_written".into(),
             CliError::Interrupted { .. } => "interrupted".into(),
         };

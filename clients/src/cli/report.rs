@@ -63,7 +63,7 @@ fn hint(error: &CliError, metadata: &Metadata) -> Option<String> {
             Some(format!("Payments are down. {}", error.key().map_or(unchanged.to_owned(), retry_hint)))
         }
         CliError::Unfinished(_) => Some("Run it again to import the rest; no stock is doubled.".to_owned()),
-        CliError::NotLoggedIn => refusal("missing_token", None, name),
+        CliError::NotLoggedIn(_) => refusal("missing_token", None, name),
         CliError::Call(Error::Refused { code, field, .. }) => {
             let first_attempt =
                 error.key().map(|key| format!("An earlier attempt had no answer. {}", retry_hint(key)));

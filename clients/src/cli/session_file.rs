@@ -19,17 +19,9 @@ pub(super) struct StoredSession {
     pub username: String,
     pub user_id: u64,
     pub token: String,
-    /// The frontends configured at login. Absent from older files.
+    /// Who may see the token: the frontends that were given at login, and those that the cluster named.
     #[serde(default)]
     pub servers: Vec<String>,
-}
-
-impl StoredSession {
-    /// Whether `server` belongs to this session's cluster. Another cluster's `invalid_session` does not mean
-    /// that the session has ended.
-    pub fn belongs_to(&self, server: &str) -> bool {
-        self.servers.is_empty() || self.servers.iter().any(|known| known == server)
-    }
 }
 
 pub(super) struct SessionFile {
@@ -171,14 +163,6 @@ mod tests {
     fn ada() -> StoredSession {
         let servers = vec!["http://127.0.0.1:8201".into()];
         StoredSession { username: "ada".into(), user_id: 7, token: "secret".into(), servers }
-    }
-
-    #[test]
-    fn session_matches_its_servers_or_any_if_none_are_stored() {
-        let old: StoredSession =
-            serde_json::from_str(r#"{"username":"ada","user_id":7,"token":"secret"}"#).unwrap();
-        assert!(old.belongs_to("http://127.0.0.1:9") && ada().belongs_to("http://127.0.0.1:8201"));
-        assert!(!ada().belongs_to("http://127.0.0.1:9"));
     }
 
     #[test]

@@ -57,6 +57,8 @@ pub(crate) struct OpenedSession {
     pub buyer_id: Option<u64>,
     pub seller_id: Option<u64>,
     pub idle_timeout_s: u64,
+    #[serde(default)]
+    pub frontends: std::collections::BTreeSet<String>,
 }
 
 /// A login session. `Debug` redacts the token.

@@ -1,6 +1,7 @@
 //! Frontend selection and passive health tracking. Sibling clients share it, and so learn from each other's
 //! failures.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ pub(crate) struct Choice {
 }
 
 impl Frontends {
-    /// Accepts `http://host:port`, `https://host:port`, and `host:port` for plain HTTP.
+    /// Accepts `http://host:port`, `https://host:port`, and `host:port`, which is plain HTTP only on loopback.
     pub fn new(servers: &[String]) -> Result<Self, Error> {
         let mut members: Vec<Frontend> = Vec::new();
         for server in servers {
@@ -159,7 +160,11 @@ fn base_url(server: &str) -> Result<String, Error> {
     if !server.contains("://") && !has_port {
         return Err(wrong("a port is missing"));
     }
-    let text = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
+    let host = server.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
+    let is_loopback =
+        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let scheme = if is_loopback { "http" } else { "https" };
+    let text = if server.contains("://") { server.to_owned() } else { format!("{scheme}://{server}") };
     let url = reqwest::Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(wrong("only http and https are supported"));
@@ -189,6 +194,16 @@ mod tests {
             assert!(matches!(Frontends::new(&[wrong.into()]), Err(Error::Configuration(_))), "{wrong:?}");
         }
         assert!(Frontends::new(&[]).is_err());
+    }
+
+    #[test]
+    fn a_bare_address_is_plain_only_on_loopback() {
+        for (host, scheme) in
+            [("localhost", "http"), ("[::1]", "http"), ("shop", "https"), ("192.0.2.1", "https")]
+        {
+            assert_eq!(base_url(&format!("{host}:1")).unwrap(), format!("{scheme}://{host}:1"));
+        }
+        assert_eq!(base_url("http://shop:1").unwrap(), "http://shop:1");
     }
 
     #[test]

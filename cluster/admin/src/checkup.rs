@@ -11,7 +11,7 @@ use agora_runtime::{ClusterConfig, Role, Tls};
 use futures::future::{join, join_all};
 
 use crate::discovery::{add_unlisted_voters, unprobed_voters};
-use crate::prober::{Checksums, Prober};
+use crate::prober::{CHECK_CERTIFICATES, Checksums, Prober};
 use crate::status::{Alarm, ClusterStatus, Condition, ProcessStatus, group_remarks};
 use crate::survey::Survey;
 use crate::tls;
@@ -29,6 +29,7 @@ const UNADOPTED: &str = "no shop identity yet; check that the nodes of each stor
 pub struct Checkup {
     /// By the name of the process, or of the admin.
     processes: BTreeMap<String, Checked>,
+    exposure: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -42,8 +43,8 @@ struct Checked {
     /// A lesser problem, or the reason why a check was skipped.
     error: Option<String>,
     warnings: Vec<String>,
-    /// Its certificate or ours was refused.
-    fails_tls: bool,
+    /// What to check, if its proof or ours was refused.
+    refusal: Option<&'static str>,
 }
 
 impl Checkup {
@@ -56,18 +57,18 @@ impl Checkup {
             Some(Validity::Expiring(when)) => admin.warnings.push(when),
             _ => {}
         }
-        let mut processes = BTreeMap::new();
-        // If it fails, `admin.error` says why.
-        if let Ok(prober) = Prober::for_cluster(config) {
+        let (mut processes, prober) = (BTreeMap::new(), Prober::for_cluster(config));
+        admin.error = admin.error.or(prober.as_ref().err().map(ToString::to_string));
+        if let Ok(prober) = prober {
             add_unlisted_voters(&prober, &mut config.clone(), status).await;
             let is_node = |process: &ProcessStatus| process.syncs.is_some() && admin.error.is_none();
             let all = join_all(status.processes.iter().map(async |process| {
                 let mut checked = Checked::default();
                 if may_answer(process) {
-                    let ((), fails_tls) =
-                        join(checked.check_certificate(&prober, config, process), prober.fails_tls(process))
+                    let ((), refusal) =
+                        join(checked.check_certificate(&prober, config, process), prober.refusal(process))
                             .await;
-                    checked.fails_tls |= fails_tls;
+                    checked.refusal = checked.refusal.or(refusal);
                 }
                 if is_node(process) && checked.fault.is_none() {
                     checked.check_node(&prober, process).await;
@@ -122,21 +123,21 @@ impl Checkup {
             checked.inspection.unreachable.retain(|link| answers(name) && answers(&link.member));
         }
         processes.entry(Tls::ADMIN.into()).or_insert(admin);
-        Checkup { processes }
+        Checkup { processes, exposure: config.plaintext_warning() }
     }
 
-    /// Checks only which processes gave no status because of TLS.
-    pub async fn of_tls(config: &ClusterConfig, status: &ClusterStatus) -> Checkup {
+    /// Checks only which processes gave no status because of a refused proof.
+    pub async fn of_refusals(config: &ClusterConfig, status: &ClusterStatus) -> Checkup {
         let Ok(prober) = Prober::for_cluster(config) else { return Checkup::default() };
         let checks = status.processes.iter().map(|process| async {
-            let fails_tls = may_answer(process) && prober.fails_tls(process).await;
-            (process.name.clone(), Checked { fails_tls, ..Checked::default() })
+            let refusal = if may_answer(process) { prober.refusal(process).await } else { None };
+            (process.name.clone(), Checked { refusal, ..Checked::default() })
         });
-        Checkup { processes: join_all(checks).await.into_iter().collect() }
+        Checkup { processes: join_all(checks).await.into_iter().collect(), exposure: None }
     }
 
-    pub(crate) fn fails_tls(&self, process: &ProcessStatus) -> bool {
-        self.processes.get(&process.name).is_some_and(|checked| checked.fails_tls)
+    pub(crate) fn refusal(&self, process: &ProcessStatus) -> Option<&'static str> {
+        self.processes.get(&process.name)?.refusal
     }
 
     /// The result of the test write through this node, if one was tried.
@@ -172,7 +173,7 @@ impl Checkup {
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.grouped(|checked| checked.warnings.clone())
+        self.exposure.iter().cloned().chain(self.grouped(|checked| checked.warnings.clone())).collect()
     }
 
     fn grouped(&self, remarks: impl Fn(&Checked) -> Vec<String>) -> Vec<String> {
@@ -189,7 +190,7 @@ impl Checked {
         match prober.certificate(process).await {
             Some(Ok(Validity::Invalid(why))) => {
                 self.fault = Some(why);
-                self.fails_tls = true;
+                self.refusal = Some(CHECK_CERTIFICATES);
                 return;
             }
             Some(Ok(Validity::Expiring(when))) => self.warnings.push(when),

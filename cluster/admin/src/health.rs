@@ -80,7 +80,7 @@ impl Health {
 /// Why a database can't serve, if too few of its voters are up. One that runs counts, however slow it is, and so does
 /// one that the file does not list.
 pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<String> {
-    let is_down = |node: &&ProcessStatus| !node.answers() && (!node.up || checkup.fails_tls(node));
+    let is_down = |node: &&ProcessStatus| !node.answers() && (!node.up || checkup.refusal(node).is_some());
     let down: Vec<_> = status.voting(role).filter(is_down).collect();
     // A stray node is no help to the shop's group. If only such nodes answer and are a majority, the quorum in
     // question is theirs.
@@ -89,8 +89,8 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
     let (up, needed) = (all.saturating_sub(down.len() + strays), all / 2 + 1);
     // A lone financial service is simply up or down.
     (up < needed && all > usize::from(role == Role::Financial)).then(|| {
-        let verb = if down.iter().any(|node| checkup.fails_tls(node)) {
-            "TLS fails, so check your certificate and those of"
+        let verb = if let Some(check) = down.iter().find_map(|node| checkup.refusal(node)) {
+            check
         } else if down.iter().any(|node| node.late) {
             "check"
         } else if down.iter().any(|node| node.condition == Condition::Paused) {
@@ -119,7 +119,7 @@ pub fn too_few_answer(status: &ClusterStatus, role: Role) -> bool {
 pub fn is_unsettled(status: &ClusterStatus, checkup: &Checkup) -> bool {
     let may_serve = |it: &&ProcessStatus| {
         let may_run = it.up || it.late || it.answers();
-        it.ready || may_run && it.alarms.is_empty() && !it.stray && !checkup.fails_tls(it)
+        it.ready || may_run && it.alarms.is_empty() && !it.stray && checkup.refusal(it).is_none()
     };
     let is_majority = |role, nodes: usize| 2 * nodes > status.group_size(role);
     let can_elect = |role| is_majority(role, status.voting(role).filter(may_serve).count());
@@ -141,7 +141,7 @@ pub fn waits_for_database(status: &ClusterStatus, checkup: &Checkup, process: &P
     matches!(process.role, Role::Buyer | Role::Seller)
         && matches!(process.condition, Condition::Up | Condition::Elsewhere)
         && !process.ready
-        && !checkup.fails_tls(process)
+        && checkup.refusal(process).is_none()
         && (is_out(Role::Customer) || is_out(Role::Product))
 }
 
@@ -168,7 +168,7 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
     let nodes = || status.of_role(role);
     let writes: Vec<_> = nodes().filter_map(|node| checkup.write(&node.name)).collect();
     // Nodes whose probe failed, as with a bad certificate, may be committing.
-    let unknown = nodes().filter(|node| node.ready || checkup.fails_tls(node)).count();
+    let unknown = nodes().filter(|node| node.ready || checkup.refusal(node).is_some()).count();
     let is_stalled = match writes.as_slice() {
         [] => unknown == 0 && nodes().any(|node| node.applied.is_some() && node.lasting_alarm().is_none()),
         writes => unknown <= status.group_size(role) / 2 && writes.iter().all(|write| !write.progressed),

@@ -65,5 +65,5 @@ pub mod membership {
 
 /// Terminal output. Unlike `println!`, it ignores write errors, such as a closed pipe after `| head -1`.
 pub mod out {
-    pub use crate::terminal::{COLUMNS, bytes, error, line, note, table, warning, wrap};
+    pub use crate::terminal::{COLUMNS, bytes, error, line, note, private, table, warning, wrap};
 }

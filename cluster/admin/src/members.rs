@@ -184,6 +184,7 @@ impl<'a> Members<'a> {
         let mut config = with_recorded_moves(ClusterConfig::read(self.path)?, &self.config);
         let outcome = change(&mut config);
         config.validate()?;
+        config.refuse_exposure()?;
         let old = path.with_extension("toml.old");
         std::fs::copy(&path, &old).with_context(|| format!("can't write {}", old.display()))?;
         write_file(&config, &path)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use agora_db_client::{Database, Options, STATUS_BYTES_MAX, Schema, ShopView};
 use agora_identity::Store;
 use agora_identity::wire::Wire;
-use agora_net::{Credentials, Dialer, HostPort, Validity};
+use agora_net::{Channel, Credentials, Dialer, HostPort, Proof, Secret, Validity};
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
 use agora_proto::alarm::alarms_client::AlarmsClient;
@@ -23,10 +23,10 @@ use agora_proto::database::{
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description, Standing};
 use agora_runtime::{ClusterConfig, ClusterFileError, Role, Tls};
+use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tonic::Code;
-use tonic::transport::Channel;
 
 use crate::status::{Alarm, ProcessStatus, voter_names};
 
@@ -90,25 +90,29 @@ impl Checksums {
     }
 }
 
-/// An operator's credentials. The default is plaintext.
-#[derive(Clone, Debug, Default)]
-pub struct Access(Option<Credentials>);
+pub(crate) const CHECK_CERTIFICATES: &str = "TLS fails, so check your certificate and those of";
+const CHECK_SECRET: &str = "the secret is refused, so check that your data directory is that of";
+
+/// An operator's proof.
+#[derive(Clone, Debug)]
+pub struct Access(Proof);
 
 impl Access {
-    /// Loads the admin certificate, if TLS is on.
+    /// Loads the admin certificate or the secret.
     pub fn for_cluster(config: &ClusterConfig) -> Result<Self, ClusterFileError> {
-        let credentials = config.credentials(Tls::ADMIN);
-        credentials.map(Access).map_err(|error| ClusterFileError::Invalid(error.to_string()))
+        config.proof(Tls::ADMIN).map(Access)
     }
 
     /// A dialer for servers of this role.
     pub fn dialer(&self, server: Role) -> Dialer {
-        Dialer::new(self.0.as_ref(), server.into())
+        Dialer::new(&self.0, server.into())
     }
 
     /// An HTTP client for servers of this role.
     pub fn http(&self, server: Role) -> reqwest::Client {
-        self.dialer(server).http().build().unwrap_or_default()
+        let dialer =
+            if server.is_group() { self.dialer(server) } else { self.dialer(server).without_secret() };
+        dialer.http().build().unwrap_or_default()
     }
 
     /// A client of the shop's group with this role.
@@ -118,8 +122,12 @@ impl Access {
         Database::of_shop(nodes.collect(), options, self.dialer(role), &ShopView::default())
     }
 
+    fn credentials(&self) -> Option<&Credentials> {
+        if let Proof::Certificate(credentials) = &self.0 { Some(credentials) } else { None }
+    }
+
     fn scheme(&self) -> &'static str {
-        if self.0.is_some() { "https" } else { "http" }
+        if self.credentials().is_some() { "https" } else { "http" }
     }
 }
 
@@ -298,7 +306,14 @@ impl Prober {
         request: StatusRequest,
     ) -> Result<tonic::Result<StatusReply>, ProbeError> {
         let timeout = if request.checksum { CHECKSUM_TIMEOUT } else { PROBE_TIMEOUT };
-        call(timeout, self.node(role, address).map_err(ProbeError::Failed)?.status(request)).await
+        let mut node = self.node(role, address).map_err(ProbeError::Failed)?;
+        match call(timeout, node.status(request)).await? {
+            // If the secret's file was deleted, the node has put it back now.
+            Err(status) if status.code() == Code::Unauthenticated => {
+                call(timeout, node.status(request)).await
+            }
+            reply => Ok(reply),
+        }
     }
 
     /// Proposes a membership change through a member.
@@ -334,26 +349,51 @@ impl Prober {
             .map_err(|status| describe(&status))
     }
 
-    /// Whether a process gave no status because either side refuses the other's certificate. It calls again,
-    /// since a status carries its error only as text.
-    pub(crate) async fn fails_tls(&self, process: &ProcessStatus) -> bool {
-        if self.access.0.is_none() || process.ready || process.applied.is_some() {
-            return false;
+    /// What to check, if a process gave no status because either side refuses the other's proof. It calls again, since a
+    /// status carries its error only as text.
+    pub(crate) async fn refusal(&self, process: &ProcessStatus) -> Option<&'static str> {
+        let (role, address, has_tls) = (process.role, &process.address, self.access.credentials().is_some());
+        let is_refused = if process.ready || process.applied.is_some() {
+            false
+        } else if role.is_group() {
+            matches!(self.call_status(role, address, StatusRequest::default()).await, Ok(Err(status)) if is_refusal(&status))
+        } else {
+            has_tls
+                && self
+                    .get(role, address, "healthz")
+                    .await
+                    .is_err_and(|error| agora_net::is_tls_refusal(&error))
+        };
+        is_refused.then_some(if has_tls { CHECK_CERTIFICATES } else { CHECK_SECRET })
+    }
+
+    /// Fails if the stores refuse the secret, which their clients would take for an outage.
+    pub async fn check_secret(&self, config: &ClusterConfig) -> anyhow::Result<()> {
+        let stores =
+            config.processes().filter(|(role, ..)| role.is_group() && self.access.credentials().is_none());
+        let mut answers: FuturesUnordered<_> = stores
+            .map(|(role, _, address)| self.call_status(role, address, StatusRequest::default()))
+            .collect();
+        let mut is_refused = false;
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(status)) => is_refused |= is_refusal(&status),
+                Err(_) => {}
+            }
         }
-        let (role, address) = (process.role, &process.address);
-        if !role.is_group() {
-            let answer = self.get(role, address, "healthz").await;
-            return answer.is_err_and(|error| agora_net::is_tls_refusal(&error));
-        }
-        match self.call_status(role, address, StatusRequest::default()).await {
-            Ok(Err(status)) => status.code() == Code::PermissionDenied || agora_net::is_tls_refusal(&status),
-            _ => false,
-        }
+        anyhow::ensure!(
+            !is_refused,
+            "the cluster's secret is not in {}: run this command where the cluster was started, or give its data \
+             directory with --data",
+            config.data.join(Secret::FILE).display()
+        );
+        Ok(())
     }
 
     /// The certificate that a process presents to a new connection, if TLS is on.
     pub(crate) async fn certificate(&self, process: &ProcessStatus) -> Option<Result<Validity, String>> {
-        let inspecting = self.access.0.as_ref()?.inspect(process.role.into(), process.address.clone());
+        let inspecting = self.access.credentials()?.inspect(process.role.into(), process.address.clone());
         let timeout = if process.ready { CHECK_TIMEOUT } else { PROBE_TIMEOUT };
         Some(match tokio::time::timeout(timeout, inspecting).await {
             Ok(inspected) => inspected.map_err(|error| error.to_string()),
@@ -445,6 +485,11 @@ pub fn describe(status: &tonic::Status) -> String {
         None if status.message().is_empty() => format!("gRPC status {}", status.code()),
         None => status.message().to_owned(),
     }
+}
+
+fn is_refusal(status: &tonic::Status) -> bool {
+    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+        || agora_net::is_tls_refusal(status)
 }
 
 fn io_cause(error: &dyn Error) -> Option<String> {

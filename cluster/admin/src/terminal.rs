@@ -2,7 +2,10 @@
 //!
 //! Unlike `println!`, the output ignores write errors, such as a closed pipe after `| head -1`.
 
+use std::fs::{File, Permissions};
 use std::io::Write;
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -40,6 +43,16 @@ pub fn error(text: &str) {
 /// Prints a warning, if any, to standard error.
 pub fn warning(text: Option<String>) {
     text.into_iter().for_each(|text| note(&format!("warning: {text}")));
+}
+
+/// Standard output, for the shop's data. If the shell has opened a file, only its owner may read that from now on.
+pub fn private() -> std::io::Result<File> {
+    let output = File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
+    if output.metadata()?.is_file() {
+        let failed = output.set_permissions(Permissions::from_mode(0o600)).err();
+        warning(failed.map(|error| format!("can't keep other users from reading the output file: {error}")));
+    }
+    Ok(output)
 }
 
 /// The width of `status` and `health`.

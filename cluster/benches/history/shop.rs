@@ -13,7 +13,7 @@ use agora_proto::v1::customer::{
 };
 use agora_proto::v1::product::{self, CommitReservation, Condition, RegisterItem, Reserve, ReserveLine};
 use agora_proto::{Cents, key_hash};
-use agora_runtime::{ClusterConfig, Endpoint};
+use agora_runtime::ClusterConfig;
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -43,9 +43,13 @@ impl Shop {
     pub async fn open(config: &ClusterConfig) -> Result<Shop> {
         let timeouts = PaymentTimeouts { connect: TIMEOUT, request: TIMEOUT };
         let mut shop = Shop {
-            customer: connect(&config.customer),
-            product: connect(&config.product),
-            payments: PaymentClient::new(config.url(&config.financial.members[0].address), timeouts)?,
+            customer: connect(config, agora_runtime::Role::Customer)?,
+            product: connect(config, agora_runtime::Role::Product)?,
+            payments: PaymentClient::for_cluster(
+                config,
+                timeouts,
+                &config.dialer(agora_runtime::Role::Financial)?,
+            )?,
             card: Card {
                 name: "Buyer".into(),
                 number: "4111111111111111".into(),
@@ -174,9 +178,9 @@ impl Shop {
     }
 }
 
-fn connect<S: Schema>(nodes: &[Endpoint]) -> Database<S> {
-    let nodes = nodes.iter().map(|node| (node.name.clone(), node.address.clone())).collect();
-    Database::new(nodes, Options::default(), Default::default()).patient()
+fn connect<S: Schema>(config: &ClusterConfig, role: agora_runtime::Role) -> Result<Database<S>> {
+    let nodes = config.endpoints(role).iter().map(|node| (node.name.clone(), node.address.clone())).collect();
+    Ok(Database::new(nodes, Options::default(), config.dialer(role)?).patient())
 }
 
 fn new_key() -> Idempotency {

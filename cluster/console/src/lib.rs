@@ -91,7 +91,7 @@ impl Console {
         Ok(Console { url, _tasks: tasks })
     }
 
-    /// The page's address, with the token that actions need.
+    /// The page's address, with its token.
     pub fn url(&self) -> &str {
         &self.url
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
-use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
@@ -106,7 +106,7 @@ where
 }
 
 /// Keeps other web sites and other users out: Host against DNS rebinding, Origin against cross-site
-/// requests, and a bearer token for everything but reads.
+/// requests, and a token for everything but the page's own files.
 pub struct Guard {
     port: u16,
     token: String,
@@ -135,9 +135,11 @@ impl Guard {
         if header(ORIGIN).is_some_and(|origin| origin.strip_prefix("http://") != Some(host)) {
             return Err((StatusCode::FORBIDDEN, "cross-origin requests are not allowed"));
         }
-        let token = header(AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
-        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-        if is_read || token.as_bytes().ct_eq(self.token.as_bytes()).into() {
+        // A browser's EventSource can set no header.
+        let in_query = || request.uri().query()?.strip_prefix("token=");
+        let token = header(AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer ")).or_else(in_query);
+        let is_asset = !request.uri().path().starts_with("/api/");
+        if is_asset || token.is_some_and(|token| token.as_bytes().ct_eq(self.token.as_bytes()).into()) {
             return Ok(());
         }
         Err((StatusCode::UNAUTHORIZED, "the token is missing or outdated: open the URL that agora printed"))

@@ -25,8 +25,9 @@ const STALE_AFTER_MS = 3000;
 const RETRY_MS = 500;
 const HISTORY_MAX = 300;
 
-export const token = new URLSearchParams(location.search).get("token");
+const token = new URLSearchParams(location.search).get("token") ?? "";
 const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+export const RECONNECTING = "Reconnecting… If agora was started anew, open the URL that it printed, with its token.";
 const NO_RESPONSE = "the console does not respond";
 
 /**
@@ -35,7 +36,7 @@ const NO_RESPONSE = "the console does not respond";
  * @param {() => void} onStale
  */
 export function subscribe(onFrame, onStale) {
-  const source = new EventSource("api/stream");
+  const source = new EventSource(`api/stream?token=${encodeURIComponent(token)}`);
   /** @type {Frame | undefined} */
   let last;
   // EventSource retries by itself, but does not notice a frozen server.

@@ -1,7 +1,7 @@
 // Everything that acts: a process's dialog, the load, the scenarios and the audit.
 
 /** @import { Process, View } from "./api.js" */
-import { send, token } from "./api.js";
+import { send } from "./api.js";
 import { byId, fill, html } from "./dom.js";
 import { STATES } from "./processes.js";
 
@@ -83,7 +83,7 @@ async function act(label, action) {
 }
 
 /** @param {View} view */
-export const mayAct = (view) => view.mode !== "read-only" && token !== null;
+export const mayAct = (view) => view.mode !== "read-only";
 
 /**
  * @param {string} name

@@ -1,7 +1,7 @@
 // Draws each frame: health, banners and events here, the rest in their modules.
 
 /** @import { Entry, Frame, Topology, View } from "./api.js" */
-import { subscribe } from "./api.js";
+import { RECONNECTING, subscribe } from "./api.js";
 import { renderCharts } from "./charts.js";
 import { mayAct, renderControls, select } from "./controls.js";
 import { byId, clock, fill, html } from "./dom.js";
@@ -36,7 +36,7 @@ function render(frame) {
 
 function markStale() {
   const age = last ? `This is the cluster as of ${clock(last.now)}. ` : "";
-  fill(byId("stale"), html("b", "", "Connection lost"), `${age}Reconnecting…`);
+  fill(byId("stale"), html("b", "", "Connection lost"), age + RECONNECTING);
   byId("stale").hidden = false;
   setHealth("stale", "? Stale data");
 }
@@ -64,8 +64,7 @@ function renderHeader(view, { processes, outages, alarms }) {
     setHealth("degraded", `▲ Degraded, but serving · ${share}`);
   else if (up.every(({ state }) => state === "slow")) setHealth("degraded", "◔ Waiting for responses");
   else setHealth("healthy", `✓ Healthy · ${share}`);
-  const limit = view.mode === "read-only" ? "Read-only" : "Read-only without the token of the printed URL";
-  fill(byId("hint"), `Cluster ${view.cluster} · ${mayAct(view) ? "Click a process to break it" : limit}`);
+  fill(byId("hint"), `Cluster ${view.cluster} · ${mayAct(view) ? "Click a process to break it" : "Read-only"}`);
   byId("messages-link").hidden = !mayAct(view);
   byId("messages-link").setAttribute("href", `messages${location.search}`);
   for (const role of ["buyer", "seller"]) {

@@ -1,7 +1,7 @@
 // The page of messages. The server records and draws, and this steps through its picture.
 
 /** @import { View } from "./api.js" */
-import { fetchDiagram, send, subscribe, token } from "./api.js";
+import { fetchDiagram, RECONNECTING, send, subscribe } from "./api.js";
 import { byId, fill, html } from "./dom.js";
 
 const buttons = [...byId("scenes").querySelectorAll("button")];
@@ -19,7 +19,7 @@ subscribe(
     view = frame.view;
     render();
   },
-  () => fill(byId("status"), "Connection lost. Reconnecting…"),
+  () => fill(byId("status"), `Connection lost. ${RECONNECTING}`),
 );
 for (const button of buttons)
   button.onclick = () => button.ariaDisabled === "true" || record(button.dataset.scene);
@@ -44,7 +44,7 @@ addEventListener("keydown", (event) => {
 
 function render() {
   if (!view) return;
-  const [isDemo, mayAct] = [view.mode === "demo", view.mode !== "read-only" && token !== null];
+  const [isDemo, mayAct] = [view.mode === "demo", view.mode !== "read-only"];
   const awaited = isDemo && (view.running ?? view.awaited);
   for (const button of buttons) {
     button.hidden = !isDemo && "scene" in button.dataset;
@@ -54,7 +54,7 @@ function render() {
   if (!isDragging) loss.valueAsNumber = view.loss_percent;
   fill(byId("percent"), loss.value);
   const ready = awaited ? `Waiting for ${awaited}` : "Each button records the real cluster";
-  const limit = "Read-only: use `agora trace`, or the URL with the token";
+  const limit = "Read-only: use `agora trace`";
   fill(byId("status"), isRecording ? "Recording…" : mayAct ? ready : limit);
 }
 

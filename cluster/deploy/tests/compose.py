@@ -100,7 +100,8 @@ def revoke(load: Load) -> None:
 
 def restore(network: Network, load: Load) -> None:
     bought = load.finish()
-    typed("docker compose run --rm -T admin backup - --config /etc/agora/cluster.toml > ~/shop.bak")
+    typed("(umask 077; docker compose run --rm -T admin backup - --config /etc/agora/cluster.toml > ~/shop.bak)")
+    assert shell("stat -c %a ~/shop.bak").strip() == "600"
     load.resume()
     with refused("can't use standard input"):
         shell("head -c -100 ~/shop.bak | ./restore.sh -")

@@ -239,7 +239,8 @@ def restore_in_place(shop: Shop, load: Load) -> int:
         "the job has succeeded", lambda: shell("kubectl get -n shop job/now -o jsonpath={.status.succeeded}")
     )
     (name,) = typed(f"{ADMIN} ls /backups").split()
-    shell(documented(f"{ADMIN} cat /backups/NAME.bak > ~/shop.bak").replace("NAME.bak", name))
+    shell(documented(f"(umask 077; {ADMIN} cat /backups/NAME.bak > ~/shop.bak)").replace("NAME.bak", name))
+    assert shell("stat -c %a ~/shop.bak").strip() == "600"
     load.resume()
     before = shop.uids(*GROUPS, "seller", "buyer")
     with refused("can't use standard input"):

@@ -90,6 +90,7 @@ impl Cluster {
         let address = address.map_or_else(|| next_address(&config, role), Ok)?;
         let NewNode { name, member_id, config: updated } = new_node(&config, role, &known, name, &address);
         updated.validate()?;
+        updated.refuse_exposure()?;
         addresses::check_free([(name.as_str(), address.clone())].into_iter()).await?;
         agora_admin::certificates::provide(&updated, &name, None)?;
         let join_config = run_directory(&config.data).join(format!("{name}.joining.toml"));

@@ -120,6 +120,7 @@ impl Cluster {
         let address = to.clone();
         let updated = config.with_moved_node(&name, to, moves);
         updated.validate()?;
+        updated.refuse_exposure()?;
         let Some(old) = self.process(&name) else { return Err(ClusterError::NotADatabase { name }) };
         if old.spec.place == Place::Elsewhere || self.moved_to(&name).is_some() {
             self.check_gone(&old).await?;

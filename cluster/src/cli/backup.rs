@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::IsTerminal;
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -79,7 +78,9 @@ async fn record(cluster: &ClusterConfig) -> anyhow::Result<()> {
 
 /// As a file, since `Stdout` is line-buffered and has no fsync.
 fn standard_output() -> anyhow::Result<File> {
-    let output = std::io::stdout();
-    ensure!(!output.is_terminal(), "standard output is a terminal: redirect it, or give a file name");
-    Ok(output.as_fd().try_clone_to_owned()?.into())
+    ensure!(
+        !std::io::stdout().is_terminal(),
+        "standard output is a terminal: redirect it, or give a file name"
+    );
+    Ok(out::private()?)
 }

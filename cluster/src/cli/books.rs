@@ -70,7 +70,7 @@ pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
     // Progress would overwrite the rows.
     let doing = (!io::stdout().is_terminal()).then_some("exporting");
     let export = move |archive: &mut Archive| {
-        Ok(agora_backup::export(archive, table, format, &mut BufWriter::new(io::stdout().lock())))
+        Ok(agora_backup::export(archive, table, format, &mut BufWriter::new(out::private()?)))
     };
     match source.with_snapshot(doing, export).await? {
         // The reader closed the pipe, as with `| head`.

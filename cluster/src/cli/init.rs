@@ -29,9 +29,12 @@ pub struct InitArgs {
     #[arg(long, value_name = "DIR", default_value = "data")]
     data: PathBuf,
     /// Turn TLS on: write a CA, a certificate for each process and one for operators into this directory.
-    /// An existing CA is kept. Passwords then need 8 characters.
+    /// An existing CA is kept. Passwords then need 8 characters [default: tls, if a host is not loopback]
     #[arg(long, value_name = "DIR")]
     tls: Option<PathBuf>,
+    /// Use neither TLS nor the secret: anyone who can reach a store can read and change its data.
+    #[arg(long, conflicts_with = "tls")]
+    no_tls: bool,
     /// Turn both shop settings on: anyone can browse, and only those who bought an item can rate it.
     #[arg(long)]
     shop: bool,
@@ -47,8 +50,16 @@ pub fn init(args: &InitArgs) -> anyhow::Result<ExitCode> {
     set_ledger_members(&mut file, args.financial.unwrap_or(if args.host.len() >= 3 { 3 } else { 1 }));
     assign_round_robin(&mut file, &args.host);
     file.validate()?;
-    if let Some(directory) = &args.tls {
-        file.tls = Some(issue_all(&file, directory)?);
+    file.insecure = args.no_tls;
+    if let Some(directory) =
+        args.tls.clone().or_else(|| file.refuse_exposure().is_err().then(|| "tls".into()))
+    {
+        file.tls = Some(issue_all(&file, &directory)?);
+        if args.tls.is_none() {
+            out::note(
+                "Wrote certificates to tls/. Give each machine ca.pem, admin.*, and the files of its processes.",
+            );
+        }
         file.accounts.min_password_length = 8;
         assign_metrics(&mut file, args.base_port + METRICS_OFFSET);
     }
@@ -69,14 +80,11 @@ pub(super) fn open_shop(file: &mut ClusterConfig) {
     (file.shop.public_catalog, file.shop.feedback_needs_purchase) = (true, true);
 }
 
-/// Metrics bind the same interface as their process, so that a scraper on another machine reaches them.
+/// Metrics need no certificate, so they stay on loopback until the operator moves them.
 fn assign_metrics(file: &mut ClusterConfig, first_port: u16) {
-    let entries = file.processes().zip(first_port..).map(|((_, name, at), port)| {
-        let at = at.with_port(port);
-        let bound = if at.socket_addr().is_some() { Some(at) } else { wildcard(&at) };
-        (name.to_owned(), bound.unwrap_or(([127, 0, 0, 1], port).into()))
-    });
-    file.metrics = entries.collect();
+    let entries = file.processes().zip(first_port..);
+    file.metrics =
+        entries.map(|((_, name, _), port)| (name.to_owned(), ([127, 0, 0, 1], port).into())).collect();
 }
 
 fn assign_round_robin(file: &mut ClusterConfig, hosts: &[HostPort]) {
@@ -92,20 +100,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_bind_loopback_only_if_their_process_does() {
-        for (name, bound) in [("db1", "0.0.0.0"), ("192.0.2.1", "192.0.2.1"), ("localhost", "127.0.0.1")] {
-            let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
-            assign_round_robin(&mut file, &[host(name).unwrap()]);
-            assign_metrics(&mut file, 7301);
-            assert_eq!(file.metrics.values().filter(|at| at.host() == bound).count(), 19);
-        }
-    }
-
-    #[test]
     fn added_and_moved_nodes_have_metrics_on_their_own_address() {
         let mut file = standard(STANDARD_BASE, "data".into()).unwrap();
         assign_round_robin(&mut file, &[host("192.0.2.1").unwrap()]);
         assign_metrics(&mut file, 7301);
+        file.metrics.values_mut().for_each(|at| *at = host("192.0.2.1").unwrap().with_port(at.port()));
         let added: HostPort = "192.0.2.2:7206".parse().unwrap();
         let file = agora_admin::new_node(&file, Role::Product, &[], None, &added).config;
         let file = file.with_moved_node("customer-1", &([192, 0, 2, 3], 7101).into(), 1);

@@ -29,12 +29,12 @@ use std::process::ExitCode;
 use agora_admin::{INTERRUPTED, divert_notes, out};
 use agora_launcher::Request;
 use agora_net::HostPort;
-use agora_runtime::{Role, flush_log, queued_stderr};
+use agora_runtime::{Role, flush_log, log_to, queued_stderr};
 use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
+use tracing::Level;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriter};
 
 pub use help::with_grouped_help;
@@ -251,9 +251,10 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     if let Command::Up(_) = cli.command {
         // A launcher must keep supervising, and obey signals, while nobody reads its standard error.
         divert_notes(|text| drop(queued_stderr().make_writer().write_all(format!("{text}\n").as_bytes())));
-        init_logging(queued_stderr());
+        log_to(queued_stderr(), Level::WARN);
     } else {
-        init_logging(BoxMakeWriter::new(std::io::stderr));
+        // Only warnings, since standard error also carries messages for the user.
+        log_to(BoxMakeWriter::new(std::io::stderr), Level::WARN);
     }
     // Each benchmark client opens its own connections.
     agora_runtime::raise_open_files();
@@ -294,17 +295,6 @@ fn run_on(
         out::error(&format!("{error:#}"));
         ExitCode::FAILURE
     })
-}
-
-/// Defaults to warnings, since standard error also carries messages for the user. `AGORA_LOG` overrides it.
-fn init_logging(writer: BoxMakeWriter) {
-    let filter = std::env::var("AGORA_LOG").ok().and_then(|text| EnvFilter::try_new(text).ok());
-    let filter = filter.unwrap_or_else(|| EnvFilter::new("warn"));
-    // Reporting a write error would panic once the terminal is closed.
-    let lines = tracing_subscriber::fmt().log_internal_errors(false);
-    let lines = lines.with_env_filter(filter).with_writer(writer).with_ansi(false);
-    // The embedding program may have installed a subscriber already.
-    drop(lines.try_init());
 }
 
 async fn execute(command: Command) -> anyhow::Result<ExitCode> {

@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use agora_admin::{Access, Takeover, out, tier_name};
+use agora_admin::{Takeover, out, tier_name};
 use agora_backup::{Books, Rebuilt, snapshot_with_ledger};
 use agora_db_client::{Database, Options};
 use agora_proto::shop::Wanted;
@@ -37,7 +37,7 @@ pub async fn rebuild_ledger(source: &SourceArgs) -> anyhow::Result<ExitCode> {
     takeover.prepare().await.context(refused)?;
     let rebuilt = async {
         let members = file.financial.members.iter().map(|it| (it.name.clone(), it.address.clone())).collect();
-        let (dialer, runtime) = (Access::for_cluster(&file)?.dialer(Role::Financial), Handle::current());
+        let (dialer, runtime) = (file.dialer(Role::Financial)?, Handle::current());
         let ledger =
             Database::wanting(members, Options::default(), dialer, Wanted::Rebuild(takeover.group)).patient();
         let snapshot = snapshot_with_ledger(&file, Some(takeover.group), source.timeout);

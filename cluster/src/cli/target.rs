@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agora_admin::{Access, Checksums, INTERRUPTED, Members, listen, with_recorded_changes};
+use agora_admin::{Access, Checksums, INTERRUPTED, Members, Prober, listen, with_recorded_changes};
 use agora_backup::Archive;
 use agora_db_client::{Database, Schema};
 use agora_launcher::fetch_status;
@@ -90,7 +90,9 @@ impl SourceArgs {
         let mut file = ClusterConfig::read(config)?;
         file.data = self.data.clone().unwrap_or(file.data);
         // The data directory may be on another machine, or belong to another user.
-        Ok(if file.data.join("cluster.toml").exists() { with_recorded_changes(file)? } else { file })
+        let file = if file.data.join("cluster.toml").exists() { with_recorded_changes(file)? } else { file };
+        Prober::for_cluster(&file)?.check_secret(&file).await?;
+        Ok(file)
     }
 
     /// Takes a snapshot and runs `work` on it.
@@ -126,7 +128,7 @@ pub async fn with_archive<T: Send + 'static>(
     done.unwrap_or_else(|| std::process::exit(INTERRUPTED.into()))?
 }
 
-/// A client of one database, with the admin certificate.
+/// A client of one database, for the operator.
 pub fn connect<S: Schema>(file: &ClusterConfig, role: Role) -> anyhow::Result<Database<S>> {
     Ok(Access::for_cluster(file)?.database(file, role).patient())
 }

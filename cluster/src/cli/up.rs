@@ -67,6 +67,7 @@ pub async fn up(args: UpArgs) -> anyhow::Result<ExitCode> {
     options.shutdown = shutdown.clone();
     check_port(args.console_port)?;
     check_socket_path(&options.config.data)?;
+    options.config.refuse_exposure()?;
     out::warning(options.config.plaintext_warning());
     let names = wait_for_names(&options.config, args.ready_within.unwrap_or(QUORUM_TIMEOUT));
     if stop.run_until_cancelled(names).await.is_none() {

@@ -47,7 +47,7 @@ const GOODS: [(&str, &str, &str, u64, &str); 7] = [
 /// Describes the shop's stock, and adds goods in other categories. It calls the database, since the shop's seller has
 /// no login that the demo knows.
 pub(crate) async fn furnish(config: &ClusterConfig, shop: &Shop) -> anyhow::Result<()> {
-    let database = Access::default().database::<Product>(config, Role::Product).patient();
+    let database = Access::for_cluster(config)?.database::<Product>(config, Role::Product).patient();
     let deadline = Instant::now() + TIMEOUT;
     let seller_id = shop.seller(&mut StdRng::seed_from_u64(0)).context("the shop has no seller")?;
     let list =

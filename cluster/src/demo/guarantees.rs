@@ -113,8 +113,14 @@ struct Charged {
 
 async fn charges(cluster: &Cluster, books: &Books) -> anyhow::Result<agora_clients::Cents> {
     let url = format!("{}/ledger", cluster.endpoints().financial);
-    let ledger: Ledger =
-        Access::default().http(Role::Financial).get(url).send().await?.error_for_status()?.json().await?;
+    let ledger: Ledger = Access::for_cluster(&cluster.config())?
+        .http(Role::Financial)
+        .get(url)
+        .send()
+        .await?
+        .error_for_status()?
+        .json()
+        .await?;
     let Charged { count, cents } = ledger.charged;
     ensure!(
         count == books.purchases.len(),
@@ -126,7 +132,9 @@ async fn charges(cluster: &Cluster, books: &Books) -> anyhow::Result<agora_clien
 }
 
 async fn totals(cluster: &Cluster, books: &Books) -> anyhow::Result<Totals> {
-    let database = Access::default().database::<Product>(&cluster.config(), Role::Product).patient();
+    let database = Access::for_cluster(&cluster.config())?
+        .database::<Product>(&cluster.config(), Role::Product)
+        .patient();
     let question = Query::from(query::Body::GetTotals(GetTotals {}));
     let answer = database.query(&question, std::time::Instant::now() + QUERY_TIMEOUT).await?;
     let Some(response::Body::Totals(totals)) = answer.body else { bail!("unexpected response: {answer:?}") };

@@ -156,8 +156,7 @@ async fn a_stuck_coordinator_can_only_delay_writes_and_pin_a_few_snapshots() {
     let file = shop(1, 1, &root.path().join("data"));
     let _launcher = Launcher::up(&write(&file, root.path()));
     let seller: SellerClient = sign_up(&file.seller, "sam").await;
-    let node = tonic::transport::Channel::from_shared(format!("http://{}", file.product[0].address)).unwrap();
-    let mut admin = AdminClient::new(node.connect().await.unwrap());
+    let mut admin = AdminClient::new(crate::common::channel(&file, agora_runtime::Role::Product));
     for duration_ms in [0, 1601] {
         assert_eq!(
             admin.hold(HoldRequest { duration_ms }).await.unwrap_err().code(),

@@ -78,7 +78,7 @@ try {
   }
 
   const stream = () => {
-    const request = get(new URL("/api/stream", url), (response) => response.resume());
+    const request = get(new URL(`/api/stream${new URL(url).search}`, url), (response) => response.resume());
     return { close: () => request.destroy() };
   };
   const viewers = Object.entries({

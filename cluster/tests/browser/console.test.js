@@ -51,7 +51,7 @@ async function act(page, name, label) {
   await page.locator("dialog button", { hasText: new RegExp(`^${label}`) }).click();
 }
 
-test("actions need the token, the console's Host and its Origin, and valid input", async () => {
+test("watching and actions need the token, the console's Host and its Origin, and valid input", async () => {
   const load = { action: "load", customers: 2 };
   const { port, origin } = new URL(demo.url);
   for (const [status, action, headers] of [
@@ -74,6 +74,8 @@ test("actions need the token, the console's Host and its Origin, and valid input
     assert.equal(await post(demo.url, action, headers), status, JSON.stringify([action, headers]));
   }
   assert.equal((await fetch(`${origin}/api/stream`, { headers: { origin: "null" } })).status, 403);
+  for (const query of ["", "?token=", `?token=${"0".repeat(32)}`])
+    assert.equal((await fetch(`${origin}/api/stream${query}`)).status, 401);
   assert.match((await fetch(origin)).headers.get("content-security-policy"), /^default-src 'none'/);
 });
 

@@ -45,6 +45,16 @@ pub fn small_cluster_of(customer_nodes: usize, product_nodes: usize, data: &Path
     file
 }
 
+/// An operator's channel to the first process of this role.
+pub fn channel(file: &ClusterConfig, role: agora_runtime::Role) -> agora_net::Channel {
+    file.dialer(role).unwrap().connect_lazy(&file.endpoints(role)[0].address.endpoint().unwrap())
+}
+
+/// An operator's HTTP client for the ledger.
+pub fn ledger_http(file: &ClusterConfig) -> reqwest::Client {
+    file.dialer(agora_runtime::Role::Financial).unwrap().http().build().unwrap()
+}
+
 /// Writes the file next to the data.
 pub fn write(file: &ClusterConfig, directory: &Path) -> PathBuf {
     let path = directory.join("small.toml");

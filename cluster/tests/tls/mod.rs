@@ -10,7 +10,7 @@ use std::time::Duration;
 use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Cents, Client, SellerClient};
 use agora_frontends::payment::{Card, Payment, PaymentClient};
-use agora_net::{CertRole, Credentials, Dialer, PemFiles};
+use agora_net::{CertRole, Channel, Credentials, Dialer, PemFiles};
 use agora_proto::common;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, call};
@@ -24,7 +24,6 @@ use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use tempfile::TempDir;
 use time::OffsetDateTime;
 use tonic::codegen::{Service, http};
-use tonic::transport::Channel;
 
 use crate::common::*;
 use crate::market::{PASSWORD, PATIENT_PAYMENTS, card, lamp, patient, until_version};
@@ -89,7 +88,7 @@ impl Site {
     }
 
     fn issue(&self, ca: &Issuer<KeyPair>, name: &str, change: impl Fn(&mut CertificateParams)) {
-        let role = self.file.credentials(name).unwrap().unwrap().role().unwrap();
+        let role = Credentials::load(self.file.tls.as_ref().unwrap().files(name)).unwrap().role().unwrap();
         let files = Tls::in_directory(&self.path("tls")).files(name);
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::OrganizationalUnitName, role.as_str());
@@ -106,7 +105,7 @@ impl Site {
     fn dialer(&self, holder: &str, server: CertRole) -> Dialer {
         let files =
             PemFiles { ca: self.path("tls/ca.pem"), ..Tls::in_directory(self.home.path()).files(holder) };
-        Dialer::new(Some(&Credentials::load(files).unwrap()), server)
+        Dialer::new(&agora_net::Proof::Certificate(Credentials::load(files).unwrap()), server)
     }
 
     async fn connect(&self, holder: &str, node: &Endpoint) -> anyhow::Result<Channel> {
@@ -226,7 +225,9 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
     ] {
         let mut channel = site.connect(holder, node).await.unwrap();
         std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
-        let request = http::Request::post(format!("/agora.v1.{method}")).body(tonic::body::Body::empty());
+        let request = http::Request::post(format!("/agora.v1.{method}"))
+            .header("content-type", "application/grpc")
+            .body(tonic::body::Body::empty());
         let status =
             tonic::Status::from_header_map(channel.call(request.unwrap()).await.unwrap().headers()).unwrap();
         assert_eq!(status.code(), tonic::Code::PermissionDenied);

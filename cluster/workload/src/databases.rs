@@ -3,10 +3,9 @@
 use std::time::Instant;
 
 use agora_db_client::{CallError, Customer, Database, Options, Product, Schema};
-use agora_net::{Dialer, TlsError};
 use agora_proto::common::Idempotency;
 use agora_proto::v1::{customer, product};
-use agora_runtime::{ClusterConfig, Role, Tls};
+use agora_runtime::{ClusterConfig, ClusterFileError, Role};
 
 use crate::network::MTU_BYTES;
 
@@ -47,16 +46,18 @@ impl Canary {
     }
 }
 
-/// Connects to a database at this configuration's addresses. Fails if TLS is on, and the admin certificate can't be
-/// loaded.
-pub fn connect<S: Schema>(config: &ClusterConfig) -> Result<Database<S>, TlsError> {
+/// Connects to a database at this configuration's addresses. Fails if the operator's proof can't be loaded.
+pub fn connect<S: Schema>(config: &ClusterConfig) -> Result<Database<S>, ClusterFileError> {
     connect_with(config, Options::default())
 }
 
 /// [`connect`] with other options.
-pub fn connect_with<S: Schema>(config: &ClusterConfig, options: Options) -> Result<Database<S>, TlsError> {
+pub fn connect_with<S: Schema>(
+    config: &ClusterConfig,
+    options: Options,
+) -> Result<Database<S>, ClusterFileError> {
     let role = if S::DATABASE == Customer::DATABASE { Role::Customer } else { Role::Product };
-    let dialer = Dialer::new(config.credentials(Tls::ADMIN)?.as_ref(), role.into());
+    let dialer = config.dialer(role)?;
     let nodes = config.endpoints(role).iter().map(|node| (node.name.clone(), node.address.clone()));
     Ok(Database::new(nodes.collect(), options, dialer).patient())
 }

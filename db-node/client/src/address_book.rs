@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Channel;
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
 use agora_proto::admin::{InspectRequest, Inspection};
 use agora_proto::database::status_reply::Group;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
 use crate::connector::{Connector, STATUS_BYTES_MAX};
 use crate::leader::{POLL_TIMEOUT, group_status};

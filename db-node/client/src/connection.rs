@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use agora_identity::caller::Answer;
 use agora_identity::wire::Wire;
-use agora_net::hedged;
+use agora_net::{Channel, hedged};
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, Reply};
 use agora_proto::shop::{self, Description};
@@ -18,7 +18,6 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::transport::Channel;
 
 use crate::connector::Connector;
 use crate::detector;

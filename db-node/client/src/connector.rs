@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::{Dialer, HANDSHAKE_TIMEOUT, HostPort};
+use agora_net::{Channel, Dialer, HANDSHAKE_TIMEOUT, HostPort};
 use agora_proto::shop::Wanted;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use crate::node::Node;
 use crate::shop_view::ShopView;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use agora_net::Channel;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::status_reply::Group;
 use agora_proto::database::{RaftStatus, StatusRequest};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
 use crate::connector::{Connector, STATUS_BYTES_MAX};
 use crate::node::{Health, Node};

@@ -4,11 +4,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use agora_identity::caller::{Answer, Verdict};
-use agora_net::HostPort;
+use agora_net::{Channel, HostPort};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
 use crate::pipeline::Pipeline;
 

@@ -35,7 +35,9 @@ impl CustomerDb {
         let name = fold_username(found.map_or(&query.username, |(_, row)| &row.username));
         // Checks within a session have their own buckets, so that a stranger cannot block a password change.
         let in_session = query.username.is_empty();
-        let hash = key_hash(&[&[role as u8, in_session.into()], name.as_bytes()]);
+        // Guesses count against one password, so a new one starts afresh.
+        let password = found.map_or("", |(_, row)| &row.password_hash);
+        let hash = key_hash(&[&[role as u8, in_session.into()], name.as_bytes(), password.as_bytes()]);
         let attempt = Attempt {
             account: hash.first_chunk().copied().map_or(0, u64::from_be_bytes),
             source: query.source,

@@ -26,7 +26,7 @@ pub use config::{
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, watch_lifeline};
 pub use log_queue::flush_log;
-pub use logging::{init_logging, queued_stderr};
+pub use logging::{init_logging, log_to, queued_stderr};
 pub use open_files::{connections_possible, raise_open_files};
 pub use program::{allocator_setting, name_process, run_program};
 pub use runtime::{Turn, colocated_runtime, crowd_runtime, let_others_go_first, runtime};

@@ -3,31 +3,33 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::sync::OnceLock;
 
+use tracing::Level;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::prelude::*;
 
 use crate::log_queue::{STDERR, flush_log};
 
 /// Starts logging to standard error, which a launcher turns into one file per process. Later calls do nothing.
-///
-/// `AGORA_LOG` is the filter, as in `info,agora_group=debug`
-/// (default: `info`, but `warn` for libraries). `AGORA_LOG_FORMAT=json` selects JSON lines.
 pub fn init_logging() {
-    log_to(BoxMakeWriter::new(std::io::stderr));
+    log_to(BoxMakeWriter::new(std::io::stderr), Level::INFO);
 }
 
-pub(crate) fn log_to(writer: BoxMakeWriter) {
-    let default = "info,openraft=off,sled=warn,fjall=warn,lsm_tree=warn,sfa=warn,h2=warn,hyper=warn,tonic=warn,tower=warn";
-    let filter = std::env::var("AGORA_LOG")
-        .ok()
-        .and_then(|text| EnvFilter::try_new(text).ok())
-        .unwrap_or_else(|| EnvFilter::new(default));
+/// Starts logging at this level, unless `AGORA_LOG` holds a filter such as `info,agora_group=debug`.
+/// `AGORA_LOG_FORMAT=json` selects JSON lines.
+pub fn log_to(writer: BoxMakeWriter, default: Level) {
+    let asked = std::env::var("AGORA_LOG").ok().and_then(|text| EnvFilter::try_new(text).ok());
+    let filter = asked.unwrap_or_else(|| EnvFilter::new(default.as_str()));
+    // Libraries print rows, frames and headers below the level of warnings, and openraft its entries at any level.
+    let allowed = Targets::new().with_default(Level::WARN).with_target("openraft", LevelFilter::OFF);
+    let allowed = allowed.with_targets([("agora", Level::TRACE), ("access", Level::TRACE)]);
     // Reporting a write error would panic if standard error is closed.
     let lines = tracing_subscriber::fmt().log_internal_errors(false);
     let lines = lines.with_env_filter(filter).with_writer(writer).with_ansi(false);
     let started = match std::env::var("AGORA_LOG_FORMAT").as_deref() {
-        Ok("json") => lines.json().try_init(),
-        _ => lines.try_init(),
+        Ok("json") => lines.json().finish().with(allowed).try_init(),
+        _ => lines.finish().with(allowed).try_init(),
     };
     // Fails only if logging is already set up, as in tests.
     drop(started);

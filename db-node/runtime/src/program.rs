@@ -31,7 +31,7 @@ pub fn run_program<A: Parser>(
     };
     // The files hold customer data, which other users of the machine must not read.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
-    log_to(queued_stderr());
+    log_to(queued_stderr(), tracing::Level::INFO);
     let code = match run(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agora_net::{Acceptor, Credentials};
+use agora_net::{Acceptor, Credentials, Proof};
 use anyhow::Context;
 use tokio::net::TcpListener;
 
@@ -20,8 +20,8 @@ pub struct Server {
     pub listener: TcpListener,
     /// TLS for that port.
     pub acceptor: Acceptor,
-    /// For its own calls.
-    pub credentials: Option<Credentials>,
+    /// For its own calls, and what it asks of its callers.
+    pub proof: Proof,
     /// Its port from `[metrics]`.
     pub metrics: Option<TcpListener>,
     /// To be kept until the process stops.
@@ -31,7 +31,7 @@ pub struct Server {
 /// Sets up a process. Waits for as long as its host name does not resolve to this machine.
 ///
 /// # Errors
-/// There is no such process, its data is half restored, its certificate is unusable, or a port is taken.
+/// There is no such process, its data is half restored, its certificate or secret is unusable, or a port is taken.
 pub async fn bind_server(config: &ClusterConfig, role: Role, name: &str) -> anyhow::Result<Server> {
     let address = &config.find(role, name)?.1.address;
     refuse_unfinished_restore(&config.data)
@@ -49,19 +49,25 @@ pub async fn bind_server(config: &ClusterConfig, role: Role, name: &str) -> anyh
     if role.is_group() {
         tokio::spawn(sample_free_space(config.data_of(name)));
     }
-    let mut loaded =
-        config.certificates(name).into_iter().map(|(files, usage)| Credentials::load_for(files, usage));
-    let (credentials, public) = (loaded.next().transpose()?, loaded.next().transpose()?);
-    let acceptor = match &credentials {
-        Some(own) => acceptor(role, own.clone(), public),
-        None => Acceptor::Plain,
+    let proof = config.proof(name)?;
+    let public = config
+        .certificates(name)
+        .into_iter()
+        .nth(1)
+        .map(|(files, usage)| Credentials::load_for(files, usage));
+    let acceptor = match &proof {
+        Proof::Certificate(own) => acceptor(role, own.clone(), public.transpose()?),
+        Proof::Secret(_) | Proof::None => Acceptor::Plain,
     };
     let listener = config.bind_address(name, address).listen().await?;
+    if let Proof::Secret(secret) = &proof {
+        secret.create()?;
+    }
     let metrics = match config.metrics.get(name) {
         Some(address) => Some(address.listen().await?),
         None => None,
     };
-    Ok(Server { listener, acceptor, credentials, metrics, exporter })
+    Ok(Server { listener, acceptor, proof, metrics, exporter })
 }
 
 /// The subdirectory in which a restore is built, since no rename can replace a target that is a mount point.

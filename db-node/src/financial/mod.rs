@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::Acceptor;
+use agora_net::{Acceptor, Proof};
 use agora_runtime::{ClusterConfig, Role, Server, bind_server, connections_possible, run_program};
 use clap::Parser;
 use futures::FutureExt;
@@ -30,6 +30,7 @@ use crate::repair::{Run, supervise};
 
 pub use decision::Decisions;
 use probes::Probes;
+pub use service::paths;
 
 use agora_runtime::http::{Connections, GrpcCallers, HttpService, Timeouts};
 
@@ -85,7 +86,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     })
 }
 
-/// Serves the ledger in `data` as a group of one until `stop` is cancelled, then shuts down gracefully.
+/// Serves the ledger in `data` to anybody, as a group of one, until `stop` is cancelled, then shuts down gracefully.
 ///
 /// # Errors
 /// The ledger can't be opened or written.
@@ -105,7 +106,7 @@ pub async fn serve(
             let server = Server {
                 listener,
                 acceptor: Acceptor::Plain,
-                credentials: None,
+                proof: Proof::None,
                 metrics: None,
                 exporter: None,
             };
@@ -128,7 +129,7 @@ async fn serve_on(
     if let Some(listener) = server.metrics {
         tokio::spawn(agora_runtime::telemetry::serve(listener, probes.router()).boxed());
     }
-    let node = start_ledger(run, name, data, server.credentials.as_ref()).await?;
+    let node = start_ledger(run, name, data, &server.proof).await?;
     probes.report_on(node.ledger());
     // The connection limit bounds this queue.
     let (grpc, diverted) = mpsc::unbounded_channel();
@@ -138,6 +139,6 @@ async fn serve_on(
             Arc::new(move |accepted, permit| drop(grpc.send((accepted, permit)))),
             GrpcCallers::Any,
         );
-    let service = HttpService::new(service::router(node.ledger(), decisions, probes.router()));
+    let service = HttpService::new(service::router(node.ledger(), decisions, probes.router(), &server.proof));
     node.serve(diverted, async move { connections.serve(service, &stop).await }.boxed()).await
 }

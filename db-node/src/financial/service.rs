@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_ledger::{Total, Totals};
-use agora_net::{Caller, CertRole};
+use agora_net::{Caller, CertRole, Guard, Proof};
 use agora_proto::card::Month;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::financial::{MEMBERS_PATH, Member, SNAPSHOT_PATH};
@@ -17,11 +17,10 @@ use agora_runtime::recorder::{Class, label};
 use agora_runtime::telemetry::{Span, TRACEPARENT};
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
+use axum::extract::{DefaultBodyLimit, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use axum::{Extension, Json, Router};
 use serde::Serialize;
 use tower_http::catch_panic::CatchPanicLayer;
@@ -52,14 +51,24 @@ struct Service {
     decisions: Decisions,
 }
 
-pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router) -> Router {
+fn routes() -> [(&'static str, MethodRouter<Arc<Service>>); 4] {
+    [
+        ("/", get(erase(describe)).post(erase(call))),
+        (MEMBERS_PATH, get(erase(members))),
+        ("/ledger", get(erase(totals))),
+        (SNAPSHOT_PATH, get(erase(snapshot))),
+    ]
+}
+
+/// The paths of the service, apart from its probes.
+pub fn paths() -> impl Iterator<Item = &'static str> {
+    routes().into_iter().map(|(path, _)| path)
+}
+
+pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router, proof: &Proof) -> Router {
     let service = Service { ledger, decisions };
-    Router::new()
-        .route("/", get(erase(describe)).post(erase(call)))
-        .route(MEMBERS_PATH, get(erase(members)))
-        .route("/ledger", get(erase(totals)))
-        .route(SNAPSHOT_PATH, get(erase(snapshot)))
-        .route_layer(from_fn(authorize))
+    let router = routes().into_iter().fold(Router::new(), |router, (path, route)| router.route(path, route));
+    let router = router
         .with_state(Arc::new(service))
         .merge(probes)
         .fallback(erase(async || {
@@ -70,20 +79,14 @@ pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router)
             CatchPanicLayer::new(),
             TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, REQUEST_TIME_MAX),
             DefaultBodyLimit::max(MESSAGE_BYTES_MAX),
-        ))
+        ));
+    Guard::new(proof, authorize).protect(router)
 }
 
 /// Frontends pay; only operators read the ledger.
-async fn authorize(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
-    let allowed: &[_] = if matches!(request.uri().path(), "/" | MEMBERS_PATH) {
-        &[CertRole::Frontend, CertRole::Admin]
-    } else {
-        &[CertRole::Admin]
-    };
-    match caller.require(allowed) {
-        Ok(()) => next.run(request).await,
-        Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
-    }
+fn authorize(caller: Caller, path: &str) -> Result<(), String> {
+    let pays = matches!(path, "/" | MEMBERS_PATH);
+    caller.require(if pays { &[CertRole::Frontend, CertRole::Admin] } else { &[CertRole::Admin] })
 }
 
 async fn describe(
@@ -96,7 +99,7 @@ async fn describe(
     }
     // Advertise the host that the caller used, if it is well-formed.
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).filter(|host| is_host(host));
-    let scheme = if caller == Caller::Unauthenticated { "http" } else { "https" };
+    let scheme = if caller == Caller::Plain { "http" } else { "https" };
     let description = wsdl(&format!("{scheme}://{}/", host.unwrap_or("localhost")));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], description).into_response()
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use agora_ledger::Posting;
-use agora_net::Credentials;
+use agora_net::Proof;
 use agora_net::grpc::{Diverted, Grpc};
 use agora_runtime::ClusterConfig;
 use agora_storage::Repair;
@@ -32,7 +32,7 @@ pub fn start_ledger<'a>(
     run: Run,
     name: &'a str,
     path: PathBuf,
-    credentials: Option<&'a Credentials>,
+    proof: &'a Proof,
 ) -> BoxFuture<'a, anyhow::Result<LedgerNode>> {
     Box::pin(async move {
         let (me, mut alone) = (
@@ -46,7 +46,7 @@ pub fn start_ledger<'a>(
             migrate::migrate(&path, &alone, history).and_then(|()| data::open_ledger(&path, history))
         };
         let (opened, probes) = (tokio::task::spawn_blocking(open).await?, Probes::new(run.stop.clone()));
-        Node::start(Kind::Financial, name, run, opened, credentials, probes).await.map(LedgerNode)
+        Node::start(Kind::Financial, name, run, opened, proof, probes).await.map(LedgerNode)
     })
 }
 

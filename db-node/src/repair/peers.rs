@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_net::Channel;
 use agora_proto::repair::Request;
 use agora_proto::repair::repairs_client::RepairsClient;
 use agora_runtime::ClusterConfig;
-use tonic::transport::Channel;
 
 use super::Repairer;
 use crate::member;

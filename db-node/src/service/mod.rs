@@ -162,7 +162,7 @@ impl Database for Service {
         if self.shared.stop.is_cancelled() {
             return Err(Status::unavailable("this node is stopping"));
         }
-        let caller = request.extensions().get().copied().unwrap_or(Caller::Unauthenticated);
+        let caller = request.extensions().get().copied().unwrap_or(Caller::Plain);
         let wanted = Wanted::from_header(request.metadata().get(shop::HEADER).map(MetadataValue::as_bytes));
         let wanted =
             wanted.ok_or_else(|| Status::invalid_argument(format!("{} is malformed", shop::HEADER)))?;

@@ -11,7 +11,7 @@ use agora_identity::node::{self, Judgement, Verdict};
 use agora_identity::wire::Wire;
 use agora_identity::{Change, Description, FIRST_VERSION, Gossip, Record, Report, Standing, Store};
 use agora_machine::shop_command;
-use agora_net::{Credentials, Dialer};
+use agora_net::{Dialer, Proof};
 use agora_runtime::ClusterConfig;
 use futures::future::{Either, join, join_all, select};
 use parking_lot::Mutex;
@@ -59,7 +59,7 @@ impl Keeper {
         kind: Kind,
         name: &str,
         config: &ClusterConfig,
-        credentials: Option<&Credentials>,
+        proof: &Proof,
         group: GroupHandle,
         guard: Guard,
         service: Service,
@@ -76,7 +76,7 @@ impl Keeper {
             nodes.retain(|node| members.values().all(|(_, address)| *address != node.address));
             listed[other.store() as usize] = nodes.len();
             let addresses = nodes.into_iter().map(|node| node.address).collect();
-            OtherStore::new(other.store(), Dialer::new(credentials, other.role().into()), addresses)
+            OtherStore::new(other.store(), Dialer::new(proof, other.role().into()), addresses)
         });
         let keeper = Keeper {
             own: Own { kind, name: name.to_owned(), group, listed: members },
@@ -86,7 +86,7 @@ impl Keeper {
             wake: Notify::new(),
             service,
             others,
-            dialer: Dialer::new(credentials, kind.role().into()),
+            dialer: Dialer::new(proof, kind.role().into()),
             refused: Mutex::default(),
         };
         keeper.withhold_verdict();

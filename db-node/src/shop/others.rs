@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use agora_identity::wire::Wire;
 use agora_identity::{Description, NAMES_MAX, Report, Store};
-use agora_net::{Dialer, HostPort, is_tls_refusal};
+use agora_net::{Channel, Dialer, HostPort, is_tls_refusal};
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Note};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// A node that takes longer counts as down.

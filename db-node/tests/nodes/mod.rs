@@ -60,6 +60,8 @@ impl Nodes {
         let mut file = ClusterConfig::standard(root.path().join("data"), || ports.next().unwrap().into());
         file.customer.truncate(customer);
         file.product.truncate(product);
+        // These tests speak to the nodes over bare channels.
+        file.insecure = true;
         file.log.product = chosen_log().unwrap_or_default();
         change(&mut file);
         let nodes = Nodes { root, file, running: BTreeMap::new(), _ports: ports };

@@ -1,7 +1,7 @@
 //! Session tokens as JWTs (RFC 7519), signed with Ed25519 (RFC 8037).
 //!
-//! `sid` holds the opaque token, which is looked up as always. So logout and idle expiry apply, and the signing key,
-//! which the frontends share through the customer database, opens no session.
+//! `sid` names the session, which is looked up as always, so logout and idle expiry apply. It takes both to open one:
+//! `sid` is refused without a signature, and the customer database, which holds the signing key, has only its hash.
 
 use agora_proto::common::Role;
 use agora_proto::v1::customer::SigningKeys;

@@ -5,7 +5,7 @@ use std::fmt;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use uuid::{Builder, Uuid};
+use uuid::{Builder, Uuid, Version};
 
 use agora_proto::common::Code;
 use agora_proto::key_hash;
@@ -13,20 +13,35 @@ use agora_proto::key_hash;
 use crate::auth::jwt;
 use crate::problem::Problem;
 
+/// The UUID version of a JWT's `sid`. It is part of what is hashed, and such a UUID counts only inside a signed JWT.
+const SIGNED: Version = Version::Sha1;
+
+/// What a login returns.
+#[derive(Clone, Copy, PartialEq)]
+pub enum TokenFormat {
+    Opaque,
+    Jwt,
+}
+
 /// A bearer token. `Debug` redacts it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Token(Uuid);
 
 impl Token {
-    /// The token for a secret derived from a password.
+    #[cfg(test)]
     pub fn of(secret: [u8; 16]) -> Self {
         Token(Builder::from_custom_bytes(secret).into_uuid())
     }
 
     /// The token of one login. Password and key alone would give a revoked token again when the key is reused.
-    pub(crate) fn with_nonce(secret: [u8; 16], nonce: &[u8]) -> Self {
+    pub(crate) fn with_nonce(secret: [u8; 16], nonce: &[u8], format: TokenFormat) -> Self {
         let digest = key_hash(&[b"login", &secret, nonce]);
-        Token::of(std::array::from_fn(|at| digest[at]))
+        let version = if format == TokenFormat::Jwt { SIGNED } else { Version::Custom };
+        Token(
+            Builder::from_custom_bytes(std::array::from_fn(|at| digest[at]))
+                .with_version(version)
+                .into_uuid(),
+        )
     }
 
     /// The session's key in the customer database.
@@ -54,6 +69,7 @@ pub fn bearer(headers: &HeaderMap) -> Result<Token, Problem> {
     let text = credential(headers)?;
     Uuid::try_parse(text)
         .ok()
+        .filter(|token| token.get_version() != Some(SIGNED))
         .or_else(|| jwt::unverified_session(text))
         .map(Token)
         .ok_or_else(invalid_session)

@@ -135,7 +135,7 @@ impl PaymentClient {
         Self::with_dialer(base_url, timeouts, &Dialer::default())
     }
 
-    /// [`PaymentClient::new`] with a dialer's TLS credentials.
+    /// [`PaymentClient::new`] with a dialer's proof.
     ///
     /// # Errors
     /// The HTTP client can't be set up.
@@ -331,7 +331,7 @@ impl PaymentClient {
             return Err(PaymentError::NotDone(fault.map_or("it is overloaded".into(), |(_, text)| text)));
         }
         let message = read_bounded(response).await?;
-        if status == StatusCode::FORBIDDEN {
+        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             return Err(PaymentError::NotDone(String::from_utf8_lossy(&message).into_owned()));
         }
         let body = soap::read_body(&message).map_err(|fault| {

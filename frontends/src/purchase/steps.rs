@@ -286,7 +286,7 @@ mod tests {
         let financial = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = financial.local_addr().unwrap();
         let config = ClusterConfig::standard("unused".into(), || (address.ip(), address.port()).into());
-        let app = App::new(Role::Buyer, &config, None).unwrap();
+        let app = App::new(Role::Buyer, &config, &Default::default()).unwrap();
         let steps = Steps::new(&app, &Bytes::from_static(&[7; 16]));
         let card = Card {
             name: "Ada".into(),

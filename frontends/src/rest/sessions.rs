@@ -1,5 +1,6 @@
 //! `POST /sessions`, `DELETE /session` and `DELETE /sessions`: login, logout, and logout everywhere.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use agora_db_client::CallError;
@@ -7,14 +8,14 @@ use agora_proto::common::{Code, Role};
 use agora_proto::limits::{SESSION_IDLE, USERNAME_CHARS};
 use agora_proto::v1::customer::{CloseSession, Credentials, LogIn, OpenSession, command, response};
 use axum::Json;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::Context;
 use crate::auth::passwords::{Password, Proven};
-use crate::auth::token::Token;
+use crate::auth::token::{Token, TokenFormat};
 use crate::databases::{Failure, expected};
 use crate::idempotency::{IdempotencyKey, Scope};
 use crate::problem::{Problem, ProblemBody};
@@ -41,12 +42,6 @@ pub struct Login {
     token_format: Option<TokenFormat>,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum TokenFormat {
-    Opaque,
-    Jwt,
-}
-
 fn token_format<'de, D: Deserializer<'de>>(field: D) -> Result<Option<TokenFormat>, D::Error> {
     fields::either(field, [("opaque", TokenFormat::Opaque), ("jwt", TokenFormat::Jwt)]).map(Some)
 }
@@ -60,6 +55,8 @@ pub struct BuyerSession {
     /// The session ends when it is not used for this long.
     #[schema(example = 300)]
     idle_timeout_s: u32,
+    /// The frontends at which the token is valid. Empty behind a proxy.
+    frontends: BTreeSet<String>,
 }
 
 /// A seller's new session.
@@ -71,6 +68,8 @@ pub struct SellerSession {
     /// The session ends when it is not used for this long.
     #[schema(example = 300)]
     idle_timeout_s: u32,
+    /// The frontends at which the token is valid. Empty behind a proxy.
+    frontends: BTreeSet<String>,
 }
 
 /// Log in as a buyer. The saved cart becomes the new session's cart.
@@ -81,10 +80,12 @@ pub struct SellerSession {
 pub async fn open_buyer_session(
     context: Context,
     key: IdempotencyKey,
+    headers: HeaderMap,
     fields: Fields,
 ) -> Result<Response, Problem> {
     let (buyer_id, token) = open(&context, &key, fields.parse()?).await?;
-    Ok(created(BuyerSession { token, buyer_id, idle_timeout_s: IDLE_TIMEOUT_S }))
+    let frontends = context.origins.siblings_for(&headers);
+    Ok(created(BuyerSession { token, buyer_id, idle_timeout_s: IDLE_TIMEOUT_S, frontends }))
 }
 
 /// Log in as a seller.
@@ -95,10 +96,12 @@ pub async fn open_buyer_session(
 pub async fn open_seller_session(
     context: Context,
     key: IdempotencyKey,
+    headers: HeaderMap,
     fields: Fields,
 ) -> Result<Response, Problem> {
     let (seller_id, token) = open(&context, &key, fields.parse()?).await?;
-    Ok(created(SellerSession { token, seller_id, idle_timeout_s: IDLE_TIMEOUT_S }))
+    let frontends = context.origins.siblings_for(&headers);
+    Ok(created(SellerSession { token, seller_id, idle_timeout_s: IDLE_TIMEOUT_S, frontends }))
 }
 
 fn created(session: impl Serialize) -> Response {
@@ -107,7 +110,8 @@ fn created(session: impl Serialize) -> Response {
 
 /// Returns the user's id and the token.
 async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(u64, String), Problem> {
-    let wants_jwt = login.token_format == Some(TokenFormat::Jwt);
+    let format = login.token_format.unwrap_or(TokenFormat::Opaque);
+    let wants_jwt = format == TokenFormat::Jwt;
     if wants_jwt && context.jwt_keys.stale().is_none() {
         // Creates the first key. If that fails, the caller learns that no session was opened.
         context.renew_deadline().fetch_jwt_keys().await?;
@@ -130,10 +134,10 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
     let idempotency = key.idempotency(&Scope::logins(context.role, user_id), &[request]);
     let claim = context.claim_for_session(key, user_id, &idempotency).await?;
     let nonce = rand::random::<[u8; 16]>().to_vec();
-    let token_hash = Token::with_nonce(secret, &nonce).hash();
+    let token_hash = Token::with_nonce(secret, &nonce, format).hash();
     let session = Some(OpenSession { role: context.role.into(), user_id, token_hash });
     let open = command::Body::LogIn(LogIn { session, proof: Some(proof), nonce: nonce.into() });
-    let (token, at_ms) = token_of(change_session(context, idempotency, claim, open).await?, secret)?;
+    let (token, at_ms) = token_of(change_session(context, idempotency, claim, open).await?, secret, format)?;
     // Don't cache the user: a replayed login does not touch the session.
     context.sessions.insert(&token, None, Instant::now());
     if !wants_jwt {
@@ -146,14 +150,14 @@ async fn open(context: &Context, key: &IdempotencyKey, login: Login) -> Result<(
     Ok((user_id, keys.sign(context.role, user_id, &token.reveal(), at_ms)?))
 }
 
-/// The token and the date of the attempt that took effect. The stored response to one from before cluster
-/// version 4 has neither a nonce nor a date.
-fn token_of(response: response::Body, secret: [u8; 16]) -> Result<(Token, u64), Problem> {
-    if let response::Body::SessionOpened(_) = response {
-        return Ok((Token::of(secret), 0));
-    }
+/// The token and the date of the attempt that took effect.
+fn token_of(
+    response: response::Body,
+    secret: [u8; 16],
+    format: TokenFormat,
+) -> Result<(Token, u64), Problem> {
     let login = expected!(customer::LoggedIn, response)?;
-    let token = Token::with_nonce(secret, &login.nonce);
+    let token = Token::with_nonce(secret, &login.nonce, format);
     if token.hash() != login.token_hash {
         return Err(Problem::new(Code::IdempotencyKeyReused, "the key was used with an earlier password"));
     }

@@ -195,7 +195,7 @@ mod tests {
     fn app(admission: Admission) -> Arc<App> {
         let mut cluster = ClusterConfig::standard("nowhere".into(), || ([127, 0, 0, 1], 1).into());
         cluster.admission = admission;
-        App::new(Role::Buyer, &cluster, None).unwrap()
+        App::new(Role::Buyer, &cluster, &Default::default()).unwrap()
     }
 
     /// An inner service that counts requests, and responds when notified.

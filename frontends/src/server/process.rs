@@ -76,10 +76,10 @@ async fn serve(
         return Ok(());
     };
     let server = server?;
-    let app = App::new(role, cluster, server.credentials.as_ref())?;
+    let app = App::new(role, cluster, &server.proof)?;
     // The connection limit bounds this queue.
     let (grpc, diverted) = mpsc::unbounded_channel();
-    tokio::spawn(recorder::serve(diverted));
+    tokio::spawn(recorder::serve(diverted, server.proof));
     let connections = Connections::new(server.listener, app.connections_max, TIMEOUTS)
         .secured(server.acceptor)
         .rewriting(super::bare_errors::replacement_for)
@@ -108,8 +108,7 @@ async fn serve(
         }
         None => routes::probes_and_metrics(),
     };
-    let origins = web::Origins::new(cluster, role);
-    let router = routes::router(app.clone(), public.merge(web::router(role, origins.clone())))?;
+    let router = routes::router(app.clone(), public.merge(web::router(role)))?;
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
     tokio::spawn(publish_last_backup(app.databases.customer.clone()).boxed());
@@ -121,7 +120,8 @@ async fn serve(
     tracing::info!(name = arguments.name, address = %endpoint.address, "serving");
     let service = AdmissionControl::new(Arc::clone(&app), router, overflow.clone());
     let framed = OptionFuture::from(framed.map(|framed| tcp::serve(framed, role, service.clone(), &stop)));
-    let service = CrossOrigin::new(EventDelivery(service), &cluster.http.cors_origins, origins.siblings());
+    let service =
+        CrossOrigin::new(EventDelivery(service), &cluster.http.cors_origins, app.origins.siblings());
     let drained = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;

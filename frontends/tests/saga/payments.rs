@@ -95,7 +95,14 @@ impl FaultyProxy {
 
 async fn inject(State(proxy): State<FaultyProxy>, message: String) -> Response {
     let ask = async |message: String| {
-        let answer = proxy.http.post(&proxy.real).body(message).send().await.unwrap();
+        let answer = proxy
+            .http
+            .post(&proxy.real)
+            .header("content-type", "text/xml")
+            .body(message)
+            .send()
+            .await
+            .unwrap();
         (StatusCode::from_u16(answer.status().as_u16()).unwrap(), answer.text().await.unwrap())
     };
     let (status, text) = ask(message.clone()).await;

@@ -3,7 +3,7 @@
 //
 //   wsdl /namespace:Agora /out:Proxy.cs 'http://127.0.0.1:8000/?wsdl'
 //   mcs /reference:System.Web.Services /out:client.exe Proxy.cs $AGORA/frontends/tests/soap/DotNetClient.cs
-//   mono client.exe
+//   mono client.exe $AGORA/data/secret
 //
 // Exits 0 on success, and prints the failed check otherwise.
 
@@ -14,7 +14,8 @@ using Agora;
 static class DotNetClient {
     static readonly FinancialService Service = new FinancialService();
 
-    static void Main() {
+    static void Main(string[] arguments) {
+        Service.Credentials = new System.Net.NetworkCredential("any", System.IO.File.ReadAllText(arguments[0]));
         string approved = null, declined = null;
         // Nine of ten are approved: a hundred payments show both answers.
         for (int payment = 0; payment < 100; payment++) {

@@ -3,21 +3,27 @@
 //
 //   wsimport -keep -p agora.soap 'http://127.0.0.1:8000/?wsdl'
 //   javac -encoding UTF-8 -cp /usr/share/java/jaxws-rt.jar:. -d . $AGORA/frontends/tests/soap/JaxWsClient.java
-//   java -cp /usr/share/java/jaxws-rt.jar:. JaxWsClient
+//   java -cp /usr/share/java/jaxws-rt.jar:. JaxWsClient $AGORA/data/secret
 //
 // Exits 0 on success, and prints the failed check otherwise.
 
 import agora.soap.FinancialPort;
 import agora.soap.FinancialService;
 import java.math.BigInteger;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.UUID;
+import javax.xml.ws.BindingProvider;
 import javax.xml.ws.Holder;
 import javax.xml.ws.soap.SOAPFaultException;
 
 public class JaxWsClient {
     private static final FinancialPort PORT = new FinancialService().getFinancialPort();
 
-    public static void main(String[] arguments) {
+    public static void main(String[] arguments) throws Exception {
+        var context = ((BindingProvider) PORT).getRequestContext();
+        context.put(BindingProvider.USERNAME_PROPERTY, "any");
+        context.put(BindingProvider.PASSWORD_PROPERTY, Files.readString(Path.of(arguments[0])));
         String approved = null;
         String declined = null;
         // Nine of ten are approved: a hundred payments show both answers.

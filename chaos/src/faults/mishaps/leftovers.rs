@@ -9,6 +9,7 @@ use agora_admin::addresses::set_ledger_members;
 use agora_admin::certificates::provide;
 use agora_admin::write_file;
 use agora_backup::{restore, snapshot};
+use agora_net::Secret;
 use agora_runtime::{ClusterConfig, LIFELINE_VARIABLE, Role};
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -119,7 +120,13 @@ impl Operator<'_> {
     async fn make_other_shop(&self, other: &ClusterConfig) -> Result<(), InjectError> {
         let restored = async {
             let backup = snapshot(&self.cluster.config(), self.injector.ready_within).await?;
-            restore(backup, other, &CancellationToken::new()).await
+            restore(backup, other, &CancellationToken::new()).await?;
+            // With another secret, its processes would be refused before their identity mattered.
+            if other.has_secret() {
+                tokio::fs::copy(self.cluster.config().data.join(Secret::FILE), other.data.join(Secret::FILE))
+                    .await?;
+            }
+            anyhow::Ok(())
         };
         restored.await.map_err(|error| self.failed(error))
     }

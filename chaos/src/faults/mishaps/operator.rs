@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use agora_admin::{Access, write_file};
+use agora_admin::write_file;
 use agora_checker::history::Recorder;
 use agora_launcher::Cluster;
 use agora_proto::alarm;
@@ -144,7 +144,7 @@ impl Operator<'_> {
     async fn describe(&self, role: Role) -> Option<Description> {
         let config = self.cluster.config();
         let endpoint = config.endpoints(role).first()?.address.endpoint().ok()?;
-        let channel = Access::for_cluster(&config).ok()?.dialer(role).connect_lazy(&endpoint);
+        let channel = config.dialer(role).ok()?.connect_lazy(&endpoint);
         Some(ShopClient::new(channel).describe(DescribeRequest::default()).await.ok()?.into_inner())
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agora_admin::{Survey, reported_members};
-use agora_net::{Dialer, HostPort};
+use agora_net::{Channel, Dialer, HostPort};
 use agora_proto::admin::BarrierRequest;
 use agora_proto::admin::admin_client::AdminClient;
 use agora_runtime::{ClusterConfig, DATABASE_NODES_MAX, Endpoint, Role};
@@ -12,7 +12,6 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
-use tonic::transport::Channel;
 
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Once one node has answered, the others get this long, plus the time that it took. A frozen one is left out.

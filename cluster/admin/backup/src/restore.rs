@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use agora_admin::write_file;
 use agora_db_node::NewShop;
 use agora_ledger::snapshot::postings;
+use agora_net::Secret;
 use agora_runtime::{ClusterConfig, RESTORE_STAGING};
 use anyhow::{Context, ensure};
 use tokio::runtime::Handle;
@@ -50,7 +51,11 @@ pub async fn restore(
             }
             ensure!(!stop.is_cancelled(), "interrupted");
         }
-        staging.publish().with_context(failed)
+        staging.publish().with_context(failed)?;
+        if target.has_secret() {
+            Secret::open(&target.data)?.create()?;
+        }
+        Ok(())
     });
     restoring.await?
 }
@@ -66,7 +71,7 @@ pub fn check_target(target: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(target)? {
         let name = entry?.file_name();
         ensure!(
-            name == "lost+found",
+            name == "lost+found" || name == Secret::FILE,
             "it is not empty (it holds {}): use a new or empty directory",
             name.display()
         );

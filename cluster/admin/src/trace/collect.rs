@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agora_net::Channel;
 use agora_proto::trace::lose_request::What as Loss;
 use agora_proto::trace::recorder_client::RecorderClient;
 use agora_proto::trace::{FollowRequest, LoseRequest};
@@ -14,7 +15,6 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
-use tonic::transport::Channel;
 
 use crate::trace::assemble::{assemble, drop_routine_reads};
 use crate::trace::steps::{Process, Trace};

@@ -1,6 +1,5 @@
 //! Clients that pay over SOAP, and fail over as a frontend does.
 
-use agora_admin::Access;
 use agora_frontends::payment::{Card, Payment, PaymentClient, PaymentError, PaymentTimeouts};
 use agora_proto::Cents;
 use agora_runtime::{ClusterConfig, Role};
@@ -17,7 +16,7 @@ struct Payer {
 
 /// Each client has its own connections.
 pub fn prepare(config: &ClusterConfig, clients: usize) -> Result<Vec<Box<dyn Client>>> {
-    let dialer = Access::for_cluster(config)?.dialer(Role::Financial);
+    let dialer = config.dialer(Role::Financial)?;
     let payer = |_| {
         let [name, number, expiry, security_code] =
             ["Ada", "4111111111111111", "12/2099", "737"].map(Into::into);

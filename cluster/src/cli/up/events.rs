@@ -64,7 +64,7 @@ fn change(role: Role, before: Option<GroupState>, now: GroupState) -> Option<Str
 async fn group_state(cluster: &Cluster, status: &ClusterStatus, role: Role) -> Option<GroupState> {
     if too_few_answer(status, role) || lost_quorum(status, &Checkup::default(), role).is_some() {
         // A node that runs counts as down if TLS keeps it from answering.
-        let checkup = Checkup::of_tls(&cluster.config(), status).await;
+        let checkup = Checkup::of_refusals(&cluster.config(), status).await;
         let slow = status.of_role(role).any(|node| node.is_slow()).then_some(GroupState::Slow);
         return lost_quorum(status, &checkup, role).map(GroupState::QuorumLost).or(slow);
     }

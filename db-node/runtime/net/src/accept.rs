@@ -73,8 +73,8 @@ async fn bind(address: &HostPort) -> io::Result<TcpListener> {
 /// The identity of a connection's client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// TLS is off, so everything is allowed.
-    Unauthenticated,
+    /// Without TLS there are no roles: whoever passes the [`Guard`](crate::Guard) may do everything.
+    Plain,
     /// A TLS client, with the role of its verified certificate, if any.
     Tls(Option<CertRole>),
 }
@@ -157,11 +157,7 @@ impl Acceptor {
     async fn handshake(&self, tcp: TcpStream, protocols: &[&[u8]]) -> Option<Accepted> {
         let (clients, buffer_bytes) = match self {
             Acceptor::Plain => {
-                return Some(Accepted {
-                    stream: Box::new(tcp),
-                    caller: Caller::Unauthenticated,
-                    is_grpc: false,
-                });
+                return Some(Accepted { stream: Box::new(tcp), caller: Caller::Plain, is_grpc: false });
             }
             Acceptor::Grpc(own) => (Some(own), READ_BUFFER_BYTES),
             Acceptor::MutualHttps(own) => (Some(own), UNBUFFERED),
@@ -232,15 +228,23 @@ impl ResolvesServerCert for Acceptor {
 }
 
 fn report(peer: SocketAddr, error: &io::Error) {
-    static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
     // Other kinds are hang-ups, as from a load balancer's TCP check.
     if error.kind() != ErrorKind::InvalidData {
         return;
     }
     metrics::counter!("agora_tls_refusals_total", "stage" => "handshake").increment(1);
-    let mut warned = WARNED.lock();
-    if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-        *warned = Some(Instant::now());
+    if warning_is_due() {
         tracing::warn!(%peer, %error, "TLS handshake failed");
     }
+}
+
+/// Keeps strangers from filling the log.
+pub(crate) fn warning_is_due() -> bool {
+    static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut warned = WARNED.lock();
+    let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due {
+        *warned = Some(Instant::now());
+    }
+    is_due
 }

@@ -5,24 +5,26 @@ use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
+use axum::http::header::{AUTHORIZATION, HeaderMap};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tonic::transport::{self, Channel, Endpoint, Uri};
+use tonic::service::interceptor::{InterceptedService, Interceptor};
+use tonic::transport::{self, Endpoint, Uri};
 use tower::util::BoxService;
 
 use crate::revocable::Peer;
 use crate::trust::Side;
 use crate::verifier::Verifier;
-use crate::{CertRole, Credentials, HostPort, READ_BUFFER_BYTES, Stream};
+use crate::{CertRole, HostPort, Proof, READ_BUFFER_BYTES, Secret, Stream};
 
 /// How long one IP address of a name may take before the next is tried.
 const FALLBACK_AFTER: Duration = Duration::from_millis(300);
 
-type Connecting = Pin<Box<dyn Future<Output = Result<Channel, transport::Error>> + Send + Sync>>;
+type Connecting = Pin<Box<dyn Future<Output = Result<transport::Channel, transport::Error>> + Send + Sync>>;
 
 impl HostPort {
     /// A gRPC endpoint to tune and then pass to a [`Dialer`].
@@ -34,14 +36,43 @@ impl HostPort {
     }
 }
 
-/// Connects to servers of one role. The default uses no TLS.
+/// A gRPC channel whose calls carry the secret, if the cluster has one.
+pub type Channel = InterceptedService<transport::Channel, Dialer>;
+
+/// Connects to servers of one role. The default uses no TLS, and proves nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Dialer(Option<Verifier>);
+pub struct Dialer {
+    tls: Option<Verifier>,
+    secret: Option<Secret>,
+}
+
+impl Interceptor for Dialer {
+    fn call(&mut self, request: tonic::Request<()>) -> tonic::Result<tonic::Request<()>> {
+        let (mut metadata, extensions, ()) = request.into_parts();
+        metadata.as_mut().extend(self.headers());
+        Ok(tonic::Request::from_parts(metadata, extensions, ()))
+    }
+}
 
 impl Dialer {
-    /// With credentials, it uses mutual TLS and accepts only servers of this role.
-    pub fn new(credentials: Option<&Credentials>, server: CertRole) -> Self {
-        Dialer(credentials.map(|credentials| Verifier { credentials: credentials.clone(), server }))
+    /// With a certificate, it uses mutual TLS and accepts only servers of this role.
+    pub fn new(proof: &Proof, server: CertRole) -> Self {
+        match proof.clone() {
+            Proof::None => Dialer::default(),
+            Proof::Secret(secret) => Dialer { tls: None, secret: Some(secret) },
+            Proof::Certificate(credentials) => {
+                Dialer { tls: Some(Verifier { credentials, server }), secret: None }
+            }
+        }
+    }
+
+    /// For a frontend's public routes, where `Authorization` is a user's.
+    pub fn without_secret(self) -> Self {
+        Dialer { secret: None, ..self }
+    }
+
+    fn headers(&self) -> HeaderMap {
+        self.secret.iter().filter_map(|secret| Some((AUTHORIZATION, secret.authorization().0?))).collect()
     }
 
     /// Opens a gRPC channel.
@@ -49,7 +80,7 @@ impl Dialer {
     /// # Errors
     /// The name does not resolve, the connection fails, or either side refuses the other's certificate.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, transport::Error> {
-        self.connect_boxed(endpoint).await
+        Ok(Channel::new(self.connect_boxed(endpoint).await?, self.clone()))
     }
 
     /// An unboxed future is compiled in every crate that awaits it, here with the whole HTTP/2 client.
@@ -60,22 +91,23 @@ impl Dialer {
 
     /// A gRPC channel that connects at its first call.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        endpoint.connect_with_connector_lazy(self.connector())
+        Channel::new(endpoint.connect_with_connector_lazy(self.connector()), self.clone())
     }
 
     /// An HTTP/1.1 client that ignores the environment's proxy and follows certificate reloads.
     pub fn http(&self) -> reqwest::ClientBuilder {
-        let builder = reqwest::Client::builder().no_proxy();
-        match self.0.as_ref().and_then(|verifier| verifier.config(b"http/1.1").ok()) {
+        let builder = reqwest::Client::builder().no_proxy().default_headers(self.headers());
+        match self.tls.as_ref().and_then(|verifier| verifier.config(b"http/1.1").ok()) {
             Some(config) => builder.use_preconfigured_tls(config),
             None => builder,
         }
     }
 
-    /// Changes when the TLS files are reloaded. Replace an [HTTP client](Dialer::http) then, or its pooled
-    /// connections would outlive the revocation of their server.
+    /// Grows when the secret changes or the TLS files are reloaded. Replace an [HTTP client](Dialer::http) then, or its
+    /// pooled connections would outlive the revocation of their server.
     pub fn generation(&self) -> u64 {
-        self.0.as_ref().map_or(0, |verifier| verifier.credentials.current().generation)
+        let of_tls = self.tls.as_ref().map(|verifier| verifier.credentials.current().generation);
+        of_tls.or_else(|| Some(self.secret.as_ref()?.authorization().1)).unwrap_or(0)
     }
 
     fn connector(&self) -> BoxService<Uri, TokioIo<Stream>, io::Error> {
@@ -88,7 +120,7 @@ impl Dialer {
         let address: HostPort = authority.parse().map_err(io::Error::other)?;
         let tcp = connect(&address).await?;
         tcp.set_nodelay(true)?;
-        let Some(verifier) = self.0 else { return Ok(TokioIo::new(Box::new(tcp))) };
+        let Some(verifier) = self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
         let server = Peer::expect(Side::Server, &verifier.credentials);
         let config = std::sync::Arc::new(verifier.config(b"h2").map_err(io::Error::other)?);
         let name = ServerName::try_from(address.host()).map_err(io::Error::other)?;

@@ -1,4 +1,4 @@
-//! How the processes of a cluster reach each other: host names, dialing, listening and TLS.
+//! How the processes of a cluster reach each other: host names, dialing, listening, TLS and who may call.
 //!
 //! It knows neither the cluster file nor the application protocols. It is separate from `agora-runtime` so
 //! that a library can dial without imposing that crate's allocator.
@@ -8,6 +8,7 @@ mod certificate;
 mod credentials;
 mod dial;
 pub mod grpc;
+mod guard;
 mod hedge;
 mod host_port;
 mod inspect;
@@ -15,6 +16,7 @@ mod pacing;
 mod requirements;
 mod resolve;
 mod revocable;
+mod secret;
 mod trust;
 mod verifier;
 
@@ -23,10 +25,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub use accept::{Accepted, Acceptor, Caller};
 pub use certificate::CertRole;
 pub use credentials::{Credentials, PemFiles, TlsError};
-pub use dial::{Dialer, is_tls_refusal};
+pub use dial::{Channel, Dialer, is_tls_refusal};
+pub use guard::{Guard, Proof};
 pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
 pub use host_port::{AddressError, HostPort};
 pub use requirements::{Usage, Validity};
+pub use secret::Secret;
 
 /// A connection, with or without TLS.
 pub type Stream = Box<dyn Io>;

@@ -31,6 +31,9 @@ pub struct ClusterConfig {
     pub cluster: String,
     /// The data directory, relative to the working directory. Each process has a subdirectory of its name.
     pub data: PathBuf,
+    /// Without TLS: lets anybody call the stores, and lets them leave loopback.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub insecure: bool,
     /// The members of the customer group.
     pub customer: Vec<Endpoint>,
     /// The members of the product group.
@@ -231,6 +234,21 @@ pub enum ClusterFileError {
     /// It parses but fails validation.
     #[error("invalid cluster file: {0}")]
     Invalid(String),
+    /// A store would be open to a network.
+    #[error(
+        "{name} is at {address}, which is not loopback, so the cluster needs TLS: run `agora init --host HOST`, with a \
+         --host for each machine, and copy the [tls] table that it prints. On a network that you trust, put \
+         `insecure = true` at the top of the cluster file instead"
+    )]
+    Exposed {
+        /// One of its members.
+        name: String,
+        /// Its address, or what it binds.
+        address: HostPort,
+    },
+    /// The certificate or the secret can't be used.
+    #[error("{0}")]
+    Proof(String),
     /// No process has that name.
     #[error("the cluster file names no {role} \"{name}\"; it has: {known}")]
     NoSuchProcess {

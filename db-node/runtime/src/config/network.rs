@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use agora_net::{CertRole, Credentials, HostPort, PemFiles, TlsError, Usage};
+use agora_net::{CertRole, Credentials, Dialer, HostPort, PemFiles, Proof, Secret, Usage};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterConfig, Role};
+use super::{ClusterConfig, ClusterFileError, Role};
 
 const PROXIES_MAX: usize = 256;
 
@@ -117,12 +117,48 @@ impl From<Role> for CertRole {
 }
 
 impl ClusterConfig {
-    /// The credentials of a process, or of [`Tls::ADMIN`], if TLS is on.
+    /// The proof of a process, or of [`Tls::ADMIN`]. A secret may not exist yet.
     ///
     /// # Errors
-    /// Its files can't be used.
-    pub fn credentials(&self, name: &str) -> Result<Option<Credentials>, TlsError> {
-        self.tls.as_ref().map(|tls| Credentials::load(tls.files(name))).transpose()
+    /// Its files can't be used, or a store [is exposed](Self::refuse_exposure).
+    pub fn proof(&self, name: &str) -> Result<Proof, ClusterFileError> {
+        self.refuse_exposure()?;
+        let proof = match self.certificates(name).into_iter().next() {
+            Some((files, usage)) => {
+                Credentials::load_for(files, usage).map(Proof::Certificate).map_err(|it| it.to_string())
+            }
+            None if self.insecure => Ok(Proof::None),
+            None => Secret::open(&self.data).map(Proof::Secret).map_err(|it| it.to_string()),
+        };
+        proof.map_err(ClusterFileError::Proof)
+    }
+
+    /// An operator's dialer for the servers of this role.
+    ///
+    /// # Errors
+    /// Those of [`Self::proof`].
+    pub fn dialer(&self, server: Role) -> Result<Dialer, ClusterFileError> {
+        Ok(Dialer::new(&self.proof(Tls::ADMIN)?, server.into()))
+    }
+
+    /// Whether callers prove by the secret that they belong to the cluster.
+    pub fn has_secret(&self) -> bool {
+        self.tls.is_none() && !self.insecure
+    }
+
+    /// The secret travels in the clear, so it must stay on one machine. This is no part of [`Self::validate`], since a
+    /// backup or a data directory may hold such a file.
+    ///
+    /// # Errors
+    /// A store would be open to a network.
+    pub fn refuse_exposure(&self) -> Result<(), ClusterFileError> {
+        let stores = self.processes().filter(|(role, ..)| role.is_group() && self.has_secret());
+        let mut addresses =
+            stores.flat_map(|(_, name, at)| [(name, at.clone()), (name, self.bind_address(name, at))]);
+        match addresses.find(|(_, address)| !address.is_loopback()) {
+            Some((name, address)) => Err(ClusterFileError::Exposed { name: name.to_owned(), address }),
+            None => Ok(()),
+        }
     }
 
     /// The certificates that a process or [`Tls::ADMIN`] uses: none without TLS, or else its own, followed by a
@@ -160,15 +196,17 @@ impl ClusterConfig {
         }
     }
 
-    /// A warning, if traffic leaves loopback without TLS.
+    /// A warning, if the stores are open or the users' traffic leaves loopback without TLS.
     pub fn plaintext_warning(&self) -> Option<String> {
-        let tcp = self.buyer.iter().chain(&self.seller).filter_map(|frontend| frontend.tcp.as_ref());
-        let mut all = self.processes().map(|(.., at)| at).chain(self.listen.values()).chain(tcp);
-        let exposed = all.find(|address| self.tls.is_none() && !address.is_loopback())?;
-        Some(format!(
-            "TLS is off and {exposed} is not loopback: anyone who can reach the cluster can read and change \
-             its data (see `agora init --tls`)"
-        ))
+        if self.tls.is_none() && self.insecure {
+            let why = "the cluster file says `insecure = true`: anyone who can reach a store can read and change its data";
+            return Some(why.into());
+        }
+        let frontends = self.buyer.iter().chain(&self.seller).filter(|_| self.tls.is_none());
+        let mut bound = frontends
+            .flat_map(|it| it.tcp.clone().into_iter().chain([self.bind_address(&it.name, &it.address)]));
+        let exposed = bound.find(|address| !address.is_loopback())?;
+        Some(format!("a frontend takes passwords and cards at {exposed} without TLS: see `agora init --tls`"))
     }
 
     /// Drops the `[listen]` and `[metrics]` entries of processes that are gone.
@@ -248,6 +286,21 @@ mod tests {
         assert!(file.plaintext_warning().unwrap().contains("0.0.0.0:80"));
         file.tls = Some(Tls::in_directory(Path::new("tls")));
         assert_eq!(file.plaintext_warning(), None);
+    }
+
+    #[test]
+    fn a_store_leaves_loopback_only_with_tls_or_on_request() {
+        parse("[listen]\nbuyer-1 = '0.0.0.0:80'").unwrap().refuse_exposure().unwrap();
+        let mut moved = parse("").unwrap();
+        moved.financial.members[0].address = "bank:1".parse().unwrap();
+        for mut file in [moved, parse("[listen]\nproduct-2 = '0.0.0.0:80'").unwrap()] {
+            assert!(matches!(file.proof(Tls::ADMIN), Err(ClusterFileError::Exposed { .. })));
+            file.insecure = true;
+            assert!(matches!(file.proof(Tls::ADMIN), Ok(Proof::None)));
+            assert!(file.plaintext_warning().unwrap().contains("insecure"));
+            (file.insecure, file.tls) = (false, Some(Tls::in_directory(Path::new("tls"))));
+            file.refuse_exposure().unwrap();
+        }
     }
 
     #[test]

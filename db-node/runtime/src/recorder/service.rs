@@ -1,7 +1,7 @@
-//! The recorder's gRPC service. The server that mounts it checks the caller's certificate.
+//! The recorder's gRPC service. The server that mounts it checks the caller.
 
-use agora_net::CertRole;
-use agora_net::grpc::{self, Diverted, Grpc};
+use agora_net::grpc::{Diverted, Grpc};
+use agora_net::{CertRole, Guard, Proof};
 use agora_proto::trace::lose_request::What;
 use agora_proto::trace::recorder_server::{Recorder, RecorderServer};
 use agora_proto::trace::{Batch, FollowRequest, LoseReply, LoseRequest};
@@ -43,8 +43,9 @@ impl Recorder for Service {
 /// Serves nothing but the recorder, to the operator, until the process exits.
 pub async fn serve(
     connections: tokio::sync::mpsc::UnboundedReceiver<Diverted>,
+    proof: Proof,
 ) -> Result<(), tonic::transport::Error> {
     let routes = tonic::service::Routes::new(service()).into_axum_router();
-    let routes = grpc::guard(routes, std::sync::Arc::new(|caller, _| caller.require(&[CertRole::Admin])));
-    Grpc::diverted(connections).serve(routes, tokio_util::sync::CancellationToken::new()).await
+    let guard = Guard::new(&proof, |caller, _| caller.require(&[CertRole::Admin]));
+    Grpc::diverted(connections).serve(routes, guard, tokio_util::sync::CancellationToken::new()).await
 }

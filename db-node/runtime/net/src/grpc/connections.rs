@@ -57,7 +57,7 @@ pub fn connections(
     futures::stream::unfold((listener, permits), move |(listener, permits)| async move {
         let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
         let stream = accept(&listener).await;
-        let connection = Connection::new(stream, Caller::Unauthenticated, preface_timeout, Box::new(permit));
+        let connection = Connection::new(stream, Caller::Plain, preface_timeout, Box::new(permit));
         Some((Ok(connection), (listener, permits)))
     })
 }

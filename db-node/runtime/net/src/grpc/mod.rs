@@ -4,22 +4,17 @@ mod connections;
 
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
+use axum::Router;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
 use tonic::transport::{Error, Server};
 
-use crate::{Accepted, Caller};
+use crate::{Accepted, Guard};
 pub use connections::{Connection, connections, secured};
-use std::sync::Arc;
-use tonic::Status;
 
 /// Large enough that only the limits on calls and messages apply backpressure.
 const WINDOW_BYTES: u32 = 16 << 20;
@@ -32,9 +27,6 @@ const PING_AFTER: Duration = Duration::from_secs(10);
 
 /// A gRPC connection, with the permit that counts it towards the service's limit.
 pub type Diverted = (Accepted, Box<dyn Send>);
-
-/// Says why a caller may not call the method with this path.
-pub type Authorize = Arc<dyn Fn(Caller, &str) -> Result<(), String> + Send + Sync>;
 
 /// The connections of a gRPC server.
 pub struct Grpc {
@@ -54,29 +46,21 @@ impl Grpc {
         Grpc { incoming: incoming.boxed(), accepts_http1: false }
     }
 
-    /// Serves until `close` is cancelled.
-    pub fn serve(self, routes: Routes, close: CancellationToken) -> BoxFuture<'static, Result<(), Error>> {
+    /// Serves those whom the guard admits, until `close` is cancelled.
+    pub fn serve(
+        self,
+        routes: Router,
+        guard: Guard,
+        close: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), Error>> {
         Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_concurrent_streams(STREAMS)
             .http2_keepalive_interval(Some(PING_AFTER))
             .accept_http1(self.accepts_http1)
-            .add_routes(routes)
+            .add_routes(guard.protect(routes).into())
             .serve_with_incoming_shutdown(self.incoming, close.cancelled_owned())
             .boxed()
-    }
-}
-
-/// Answers `PERMISSION_DENIED` to each call that `authorize` refuses, given its caller and its path.
-pub fn guard(routes: axum::Router, authorize: Authorize) -> Routes {
-    routes.layer(from_fn_with_state(authorize, check)).into()
-}
-
-async fn check(State(authorize): State<Authorize>, request: Request, next: Next) -> Response {
-    let caller = request.extensions().get().copied().unwrap_or(Caller::Tls(None));
-    match authorize(caller, request.uri().path()) {
-        Ok(()) => next.run(request).await,
-        Err(why) => Status::permission_denied(why).into_http(),
     }
 }

@@ -1,7 +1,5 @@
 //! The shop at `/` and the API explorer at `/docs`. Both are static pages that use the public REST API.
 
-mod origins;
-
 use std::sync::{Arc, LazyLock};
 
 use agora_proto::common::Role;
@@ -14,8 +12,8 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 
 use crate::app::App;
+use crate::origins::Origins;
 use crate::problem::Problem;
-pub use origins::Origins;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
@@ -23,8 +21,9 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; b
 const SHOP_POLICY: &str =
     "img-src 'self' http: https:; require-trusted-types-for 'script'; connect-src 'self'";
 
-pub fn router(role: Role, origins: Origins) -> Router<Arc<App>> {
-    let home = async move |app: State<Arc<App>>, headers: HeaderMap| shop(role, app.shop, &origins, &headers);
+pub fn router(role: Role) -> Router<Arc<App>> {
+    let home =
+        async move |app: State<Arc<App>>, headers: HeaderMap| shop(role, app.shop, &app.origins, &headers);
     Router::new()
         .route("/", get(erase(home)))
         .route("/docs", get(erase(docs)))
@@ -35,7 +34,7 @@ pub fn router(role: Role, origins: Origins) -> Router<Arc<App>> {
 fn shop(role: Role, settings: Shop, origins: &Origins, headers: &HeaderMap) -> Response {
     let site = origins.seen_by(headers);
     // Addresses are IPs or DNS names, so they need no escaping.
-    let html = include_str!("../../web/index.html")
+    let html = include_str!("../web/index.html")
         .replace("{role}", if role == Role::Buyer { "buyer" } else { "seller" })
         .replace("{public_catalog}", &settings.public_catalog.to_string())
         .replace("{feedback_needs_purchase}", &settings.feedback_needs_purchase.to_string())
@@ -47,7 +46,7 @@ fn shop(role: Role, settings: Shop, origins: &Origins, headers: &HeaderMap) -> R
 }
 
 async fn docs() -> Response {
-    page(include_str!("../../web/docs/index.html").into(), "img-src 'self' data:; connect-src 'self'")
+    page(include_str!("../web/docs/index.html").into(), "img-src 'self' data:; connect-src 'self'")
 }
 
 fn page(html: String, directives: &str) -> Response {

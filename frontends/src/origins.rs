@@ -1,5 +1,7 @@
 //! The frontends' origins, as a browser spells them.
 
+use std::collections::BTreeSet;
+
 use agora_proto::common::Role;
 use agora_runtime::{ClusterConfig, Endpoint};
 use axum::http::{HeaderMap, header};
@@ -43,6 +45,15 @@ impl Origins {
 
     pub(crate) fn siblings(&self) -> Vec<String> {
         self.0.iter().flat_map(|site| site.siblings.clone()).collect()
+    }
+
+    /// All frontends of this role, for a client that [may learn them](Self::seen_by).
+    pub(crate) fn siblings_for(&self, request: &HeaderMap) -> BTreeSet<String> {
+        if self.seen_by(request).siblings.is_empty() {
+            BTreeSet::new()
+        } else {
+            self.siblings().into_iter().collect()
+        }
     }
 
     /// Empty behind a load balancer, whose users cannot reach internal addresses and should not learn them.
