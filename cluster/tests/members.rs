@@ -173,7 +173,8 @@ fn the_customer_group_grows_and_shrinks_under_load_and_is_restored_from_a_backup
     until_file_has(&data.join("logs/seller-1.log"), "a node was added to the group");
     // Another machine has no launcher, and a file that lists only three.
     let elsewhere = tempfile::tempdir().unwrap();
-    file.data = elsewhere.path().join("data");
+    std::fs::copy(file.data.join("secret"), elsewhere.path().join("secret")).unwrap();
+    file.data = elsewhere.path().into();
     let stale = write(&file, elsewhere.path());
     until("the unlisted nodes are shown", || {
         run_in(elsewhere.path(), "status --config small.toml").1.contains("customer-5")
@@ -215,7 +216,8 @@ fn two_removals_at_once_both_reach_the_file_and_a_stale_file_is_noticed() {
     let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut file = small_cluster_of(1, 5, &directory.path().join("data"));
     let _launcher = Launcher::up(&write(&file, directory.path()));
-    file.data = elsewhere.path().join("data");
+    std::fs::copy(file.data.join("secret"), elsewhere.path().join("secret")).unwrap();
+    file.data = elsewhere.path().into();
     let (config, elsewhere) = (write(&file, elsewhere.path()), elsewhere.path());
     std::thread::scope(|scope| {
         for name in ["product-4", "product-5"] {

@@ -274,7 +274,7 @@ async fn public_certificate(
         config.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public)?;
     // The directory may differ on its machine.
     let label = format!("{}\"}} ", files.cert.file_name()?.to_str()?);
-    let metrics = prober.frontend_metrics(config.metrics_url(&process.name, &process.address)).await?;
+    let metrics = prober.metrics(config, &process.name).await?;
     let expiries =
         metrics.lines().filter(|line| line.starts_with("agora_certificate_expiry_timestamp_seconds"));
     let expiry = expiries.filter_map(|line| line.split_once(&label)?.1.parse().ok()).min()?;

@@ -31,9 +31,8 @@ pub struct Members<'a> {
 }
 
 impl<'a> Members<'a> {
-    /// Reads the cluster file.
-    pub fn open(path: &'a Path) -> anyhow::Result<Self> {
-        let config = ClusterConfig::read(path)?;
+    /// Changes this file, which `config` was read from.
+    pub fn open(path: &'a Path, config: ClusterConfig) -> anyhow::Result<Self> {
         Ok(Members { path, prober: Prober::for_cluster(&config)?, config })
     }
 
@@ -219,7 +218,9 @@ mod tests {
             &|config| without_node(config, Role::Product, "product-1", 0),
             &|config| new_node(config, Role::Product, &[], None, &at(3)).config,
         ];
-        for (mut command, change) in changes.map(|change| (Members::open(&path).unwrap(), change)) {
+        for (mut command, change) in
+            changes.map(|change| (Members::open(&path, ClusterConfig::read(&path).unwrap()).unwrap(), change))
+        {
             let locked = |config: &mut ClusterConfig| {
                 assert!(std::fs::File::open(home.path()).unwrap().try_lock().is_err());
                 *config = change(config);

@@ -22,6 +22,8 @@ use agora_proto::database::{
 };
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description, Standing};
+use agora_proto::trace::MetricsRequest;
+use agora_proto::trace::recorder_client::RecorderClient;
 use agora_runtime::{ClusterConfig, ClusterFileError, Role, Tls};
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
@@ -432,9 +434,16 @@ impl Prober {
         http.get(format!("{}://{address}/{path}", self.access.scheme())).timeout(PROBE_TIMEOUT).send().await
     }
 
-    /// Fetches a frontend's metrics.
-    pub async fn frontend_metrics(&self, url: String) -> Option<String> {
-        let response = self.frontends.get(url).timeout(PROBE_TIMEOUT).send().await.ok()?;
+    /// Fetches a process's metrics. The admin certificate gets them wherever their own address is bound.
+    pub async fn metrics(&self, config: &ClusterConfig, name: &str) -> Option<String> {
+        let (role, _, address) = config.processes().find(|(_, other, _)| *other == name)?;
+        if self.access.credentials().is_some() {
+            let mut recorder = RecorderClient::new(self.channel(role, address).ok()?);
+            let reply = tokio::time::timeout(PROBE_TIMEOUT, recorder.metrics(MetricsRequest {})).await;
+            return Some(reply.ok()?.ok()?.into_inner().text);
+        }
+        let request = self.frontends.get(config.metrics_url(name, address));
+        let response = request.timeout(PROBE_TIMEOUT).send().await.ok()?;
         response.error_for_status().ok()?.text().await.ok()
     }
 

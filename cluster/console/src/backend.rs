@@ -87,7 +87,7 @@ impl Observer for Probing {
     }
 
     async fn metrics(&self, target: &Target) -> Option<String> {
-        self.prober.frontend_metrics(self.config().metrics_url(&target.name, &target.address)).await
+        self.prober.metrics(&self.config(), &target.name).await
     }
 }
 

@@ -28,7 +28,7 @@ def add_node(fleet: Fleet, group: str, address: str) -> Process:
 def diagnose(fleet: Fleet, load: Load) -> None:
     for process in fleet.processes():
         port = fleet.settings()["metrics"][process.name].rpartition(":")[2]
-        assert "agora_" in fleet.desk.shell(f"curl -fsS http://{process.host}:{port}/metrics")
+        assert "agora_" in fleet.machines[process.host].shell(f"curl -fsS http://127.0.0.1:{port}/metrics")
     process = fleet.processes("product")[0]
     fleet.systemctl("stop", process)
     assert f"check {process.name}" in fleet.operate("agora status")
@@ -36,7 +36,7 @@ def diagnose(fleet: Fleet, load: Load) -> None:
     fleet.systemctl("restart", process)
     fleet.wait_healthy()
     fleet.operate("agora status --verify")
-    load.survived("metrics from another machine; a stopped node was found and restarted")
+    load.survived("metrics on each machine; a stopped node was found and restarted")
 
 
 def replace_disks(fleet: Fleet, load: Load) -> None:

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use agora_admin::{Prober, listen, out};
 use agora_console::{Console, Mode, Probing};
 use agora_launcher::Cluster;
-use agora_runtime::ClusterConfig;
 use anyhow::Context;
 use clap::Args;
 
+use crate::cli::status::Source;
 use crate::cli::target::DataArgs;
 
 #[derive(Debug, Args)]
@@ -24,7 +24,7 @@ pub struct ConsoleArgs {
 
 pub async fn console(ConsoleArgs { port, cluster }: ConsoleArgs) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
-    let file = ClusterConfig::read(&cluster.config.unwrap_or_else(|| cluster.data.join("cluster.toml")))?;
+    let file = Source::of(&cluster)?.config()?;
     let (prober, file) = (Prober::for_cluster(&file)?, Arc::new(file));
     let probing = Probing { prober, config: Box::new(move || Arc::clone(&file)) };
     let console = serve(probing, port, Mode::ReadOnly).await?;

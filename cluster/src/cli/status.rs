@@ -52,17 +52,16 @@ pub struct StatusArgs {
 }
 
 /// The source of a status.
-pub(super) enum Source<'a> {
+pub(super) enum Source {
     /// The launcher that runs on this data directory.
-    Launcher(&'a Path),
+    Launcher(PathBuf),
     /// The processes themselves.
     Processes(Box<ClusterConfig>),
 }
 
-impl<'a> Source<'a> {
-    pub fn of(args: &'a DataArgs) -> anyhow::Result<Self> {
-        let file = args.config.as_deref().map(ClusterConfig::read).transpose()?;
-        Ok(file.map(Box::new).map_or(Source::Launcher(&args.data), Source::Processes))
+impl Source {
+    pub fn of(args: &DataArgs) -> anyhow::Result<Self> {
+        Ok(args.file()?.map(Box::new).map_or(Source::Launcher(args.directory()?), Source::Processes))
     }
 
     /// Runs in this process, since a launcher's open connections would hide a bad certificate.
@@ -70,7 +69,7 @@ impl<'a> Source<'a> {
         Ok(Checkup::full(&self.config()?, status).await)
     }
 
-    fn config(&self) -> anyhow::Result<ClusterConfig> {
+    pub fn config(&self) -> anyhow::Result<ClusterConfig> {
         Ok(match self {
             Source::Launcher(data) => ClusterConfig::read(&data.join("cluster.toml"))?,
             Source::Processes(file) => (**file).clone(),
@@ -132,7 +131,7 @@ fn render(
 }
 
 /// Survives a restart of the launcher. Ends when standard output is closed.
-async fn watch(source: &Source<'_>, args: &StatusArgs) -> anyhow::Result<ExitCode> {
+async fn watch(source: &Source, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let clear = if std::io::stdout().is_terminal() && !args.json { CLEAR_SCREEN } else { "" };
     let (status, checkup) = examine(source).await?;
     let mut frame = render(&status, &checkup, &[], args)?;
@@ -166,14 +165,14 @@ impl<'a> JsonStatus<'a> {
 }
 
 /// The status, corrected by active checks.
-async fn examine(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)> {
+async fn examine(source: &Source) -> anyhow::Result<(ClusterStatus, Checkup)> {
     let mut status = fetch(source, Checksums::Skip).await?;
     let checkup = source.check(&mut status).await?;
     Ok((status, checkup))
 }
 
 /// Like [`examine`], but waits briefly for an election in progress.
-async fn examine_settled(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, Checkup)> {
+async fn examine_settled(source: &Source) -> anyhow::Result<(ClusterStatus, Checkup)> {
     let deadline = Instant::now() + SETTLE_WITHIN;
     loop {
         let (status, checkup) = examine(source).await?;
@@ -184,7 +183,7 @@ async fn examine_settled(source: &Source<'_>) -> anyhow::Result<(ClusterStatus, 
     }
 }
 
-pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
+pub(super) async fn fetch(source: &Source, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
     Ok(match source {
         Source::Launcher(data) => fetch_status(data, checksums).await?,
         Source::Processes(file) => discover((**file).clone(), checksums).await?,
@@ -194,7 +193,7 @@ pub(super) async fn fetch(source: &Source<'_>, checksums: Checksums) -> anyhow::
 /// Polls until the nodes of each database report checksums at a common position. Adds to `failed` those that
 /// fail meanwhile, as one does that reads corrupt history.
 async fn compared(
-    source: &Source<'_>,
+    source: &Source,
     failed: &mut BTreeSet<String>,
 ) -> anyhow::Result<(ClusterStatus, Vec<(Role, Verdict)>)> {
     let (deadline, mut ahead) = (Instant::now() + COMPARE_TIMEOUT, LOOKAHEAD);
@@ -233,7 +232,7 @@ async fn compared(
 
 /// The statuses of the ledger's members that answer with a checksum.
 async fn ledger_checksums(
-    source: &Source<'_>,
+    source: &Source,
     status: &ClusterStatus,
     at: u64,
 ) -> anyhow::Result<Vec<ProcessStatus>> {
@@ -245,10 +244,7 @@ async fn ledger_checksums(
 
 /// Measures each group's progress during `after`, and extrapolates by the same amount. Also returns the
 /// latest status.
-async fn predict_positions(
-    source: &Source<'_>,
-    after: Duration,
-) -> anyhow::Result<([u64; 3], ClusterStatus)> {
+async fn predict_positions(source: &Source, after: Duration) -> anyhow::Result<([u64; 3], ClusterStatus)> {
     let before = fetch(source, Checksums::Skip).await?;
     tokio::time::sleep(after).await;
     let now = fetch(source, Checksums::Skip).await?;
@@ -375,7 +371,7 @@ pub async fn health(args: HealthArgs) -> anyhow::Result<ExitCode> {
 
 /// The verdict of `health --config FILE`.
 pub async fn health_of(file: &Path) -> Health {
-    check(&DataArgs { data: PathBuf::new(), config: Some(file.into()) }).await.unwrap_or_else(Health::unknown)
+    check(&DataArgs { data: None, config: Some(file.into()) }).await.unwrap_or_else(Health::unknown)
 }
 
 async fn check(args: &DataArgs) -> anyhow::Result<Health> {

@@ -20,35 +20,40 @@ pub(super) const DEFAULT_DATA: &str = "data";
 
 #[derive(Debug, Args)]
 pub(super) struct DataArgs {
-    /// The data directory of the cluster.
-    #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA)]
-    pub data: PathBuf,
+    /// The cluster's data directory [default: data, or the one in the cluster file]
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
     /// The cluster file. With it, status, health and membership changes need no launcher.
-    #[arg(long, value_name = "FILE", conflicts_with = "data")]
+    #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 }
 
 impl DataArgs {
-    pub fn directory(&self) -> anyhow::Result<PathBuf> {
+    /// The file of `--config`, with the directory of `--data`.
+    pub fn file(&self) -> anyhow::Result<Option<ClusterConfig>> {
         let file = self.config.as_deref().map(ClusterConfig::read).transpose()?;
-        Ok(file.map_or_else(|| self.data.clone(), |file| file.data))
+        Ok(file.map(|file| ClusterConfig { data: self.data.clone().unwrap_or(file.data), ..file }))
+    }
+
+    pub fn directory(&self) -> anyhow::Result<PathBuf> {
+        Ok(self.file()?.map(|file| file.data).or(self.data.clone()).unwrap_or(DEFAULT_DATA.into()))
     }
 
     /// The cluster of `--config`, unless a launcher runs it.
     pub(crate) async fn without_launcher(&self) -> anyhow::Result<Option<Members<'_>>> {
-        let Some(config) = &self.config else { return Ok(None) };
-        match launcher_of(&ClusterConfig::read(config)?).await {
+        let Some((path, file)) = self.config.as_ref().zip(self.file()?) else { return Ok(None) };
+        match launcher_of(&file).await {
             Some(_) => Ok(None),
-            None => Members::open(config).map(Some),
+            None => Members::open(path, file).map(Some),
         }
     }
 
     /// The data directory of the launcher to talk to.
     pub async fn launcher(&self) -> anyhow::Result<PathBuf> {
-        let Some(config) = &self.config else { return Ok(self.data.clone()) };
+        let Some((path, file)) = self.config.as_ref().zip(self.file()?) else { return self.directory() };
         let missing =
-            || format!("no launcher runs {} here: use --data, or your orchestrator", config.display());
-        launcher_of(&ClusterConfig::read(config)?).await.with_context(missing)
+            || format!("no launcher runs {} here: use --data, or your orchestrator", path.display());
+        launcher_of(&file).await.with_context(missing)
     }
 }
 

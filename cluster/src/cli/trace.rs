@@ -41,9 +41,7 @@ pub async fn trace(
     TraceArgs { seconds, format, heartbeats, cluster }: TraceArgs,
 ) -> anyhow::Result<ExitCode> {
     let shutdown = listen()?;
-    let config = SourceArgs::new(cluster.config.is_none().then_some(cluster.data), cluster.config)
-        .cluster_file()
-        .await?;
+    let config = SourceArgs::new(cluster.data, cluster.config).cluster_file().await?;
     let routine = if heartbeats { Routine::Shown } else { Routine::Hidden };
     let recording = Tracer::new(&config, &Tracer::ALL)?.record(routine).await?;
     out::note(&format!("Recording for {}.", humantime::format_duration(seconds)));

@@ -108,7 +108,8 @@ async fn a_backup_under_load_with_minorities_down_is_complete_and_restores_into_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no_partial_file() {
+async fn a_backup_needs_only_the_network_and_the_secret_carries_the_configuration_and_leaves_no_partial_file()
+{
     let root = tempfile::tempdir().unwrap();
     let (file, out) = (shop(1, 1, &root.path().join("data")), root.path().join("out"));
     let config = write(&file, root.path());
@@ -117,7 +118,12 @@ async fn a_backup_needs_only_the_network_carries_the_configuration_and_leaves_no
     let (good, other, nowhere) = (out.join("good"), out.join("other"), root.path().join("nowhere"));
     assert!(refused(&["backup", arg(&good)], &file.data).contains("can't write"));
     fs::create_dir(&out).unwrap();
-    done(&["backup", arg(&good), "--config", arg(&config)], &nowhere);
+    let remote = ["backup", arg(&good), "--config", arg(&config)];
+    assert!(refused(&remote, &nowhere).contains("secret"));
+    fs::create_dir_all(&nowhere).unwrap();
+    fs::copy(file.data.join("secret"), nowhere.join("secret")).unwrap();
+    done(&remote, &nowhere);
+    done(&["health", "--config", arg(&config)], &nowhere);
     assert!(refused(&["backup", arg(&good)], &file.data).contains("already exists"));
     let restored = file.data.with_file_name("not-started");
     done(&["restore", arg(&good)], &restored);

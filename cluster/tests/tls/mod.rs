@@ -485,7 +485,15 @@ fn health_reports_an_expired_public_certificate_from_any_machine() {
     let (public, tls) =
         (Tls::in_directory(&site.path("public")).files("shop"), site.file.tls.as_mut().unwrap());
     (tls.public_cert, tls.public_key) = (Some(public.cert), Some(public.key));
+    let ClusterConfig { buyer, seller, .. } = small_cluster_of(1, 1, site.home.path());
+    site.file.metrics.extend([
+        ("buyer-1".into(), buyer[0].address.clone()),
+        ("seller-1".into(), seller[0].address.clone()),
+    ]);
     let _launcher = Launcher::up(&write(&site.file, site.home.path()));
+    // As on another machine, the metrics' own addresses are out of reach.
+    site.file.metrics.clear();
+    write(&site.file, site.home.path());
     let until_health = |code, words: &str| {
         until(words, || {
             let health = run_in(site.home.path(), "health --config small.toml");

@@ -1,10 +1,11 @@
 """Calls the financial service with a stock SOAP client that knows nothing but its WSDL.
 
-Usage: zeep_client.py URL. Exits 0 on success, and prints the failed check otherwise.
+Usage: zeep_client.py URL [SECRET_FILE]. Exits 0 on success, and prints the failed check otherwise.
 """
 
 import sys
 import uuid
+from pathlib import Path
 
 from zeep import Client
 from zeep.exceptions import Fault
@@ -33,6 +34,8 @@ def pay(client: Client) -> dict[str, object]:
 
 def main() -> None:
     client = Client(sys.argv[1] + "/?wsdl")
+    for secret in sys.argv[2:]:
+        client.transport.session.auth = ("any", Path(secret).read_text())
     payment = pay(client)
 
     for wrong in ({"amount_cents": 1}, {"transaction_id": str(uuid.uuid4()), "amount_cents": 0}):

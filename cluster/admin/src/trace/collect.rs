@@ -52,10 +52,12 @@ impl Tracer {
         for &role in roles {
             for (id, endpoint) in config.members(role) {
                 let member = role.is_group().then_some(id as u32);
+                // The secret travels in the clear, and a frontend's address may be another machine's.
+                let dialer = access.dialer(role);
+                let dialer = if endpoint.address.is_loopback() { dialer } else { dialer.without_secret() };
                 // Without keepalives, which would make a frozen process look like a dead one.
-                let channel = access
-                    .dialer(role)
-                    .connect_lazy(&endpoint.address.endpoint()?.connect_timeout(CALL_TIMEOUT));
+                let channel =
+                    dialer.connect_lazy(&endpoint.address.endpoint()?.connect_timeout(CALL_TIMEOUT));
                 let process = Process { name: endpoint.name.clone(), role: Some(role), member };
                 recorders.push((process, RecorderClient::new(channel)));
             }

@@ -164,8 +164,7 @@ impl Snapshot {
 async fn peer_messages(config: &ClusterConfig, processes: &[ProcessStatus]) -> Result<Vec<Option<u64>>> {
     let prober = &Prober::for_cluster(config)?;
     let counts = processes.iter().map(|process| async move {
-        let url = process.applied.map(|_| config.metrics_url(&process.name, &process.address))?;
-        let metrics = prober.frontend_metrics(url).await?;
+        let metrics = prober.metrics(config, process.applied.map(|_| &process.name)?).await?;
         let line = metrics.lines().find(|line| line.starts_with("agora_peer_messages_total"))?;
         line.rsplit(' ').next()?.parse().ok()
     });

@@ -236,8 +236,9 @@ pub enum ClusterFileError {
     Invalid(String),
     /// A store would be open to a network.
     #[error(
-        "{name} is at {address}, which is not loopback, so the cluster needs TLS: run `agora init --host HOST`, with a \
-         --host for each machine, and copy the [tls] table that it prints. On a network that you trust, put \
+        "{name} is at {address}, which is not loopback, so the cluster needs TLS: `agora init --host HOST` sets it up \
+         for a new cluster. For this one, add a [tls] table, and run `agora cert NAME --role ROLE --host HOST` for each \
+         process. On a network that you trust, put \
          `insecure = true` at the top of the cluster file instead"
     )]
     Exposed {

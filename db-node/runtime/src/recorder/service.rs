@@ -4,7 +4,7 @@ use agora_net::grpc::{Diverted, Grpc};
 use agora_net::{CertRole, Guard, Proof};
 use agora_proto::trace::lose_request::What;
 use agora_proto::trace::recorder_server::{Recorder, RecorderServer};
-use agora_proto::trace::{Batch, FollowRequest, LoseReply, LoseRequest};
+use agora_proto::trace::{Batch, FollowRequest, LoseReply, LoseRequest, MetricsReply, MetricsRequest};
 use futures::stream::{self, BoxStream, StreamExt};
 use tonic::{Request, Response, Status};
 
@@ -37,6 +37,10 @@ impl Recorder for Service {
         }
         loss::request(what.filter(|what| !matches!(what, What::Percent(0) | What::NextSequence(false))));
         Ok(Response::new(LoseReply::default()))
+    }
+
+    async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {
+        Ok(Response::new(MetricsReply { text: crate::telemetry::render() }))
     }
 }
 
