@@ -1,4 +1,4 @@
-//! The options of `chaos run`.
+//! The options of `chaos run` and `chaos search`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,14 +23,9 @@ const PAUSE_DEFAULT: Duration = Duration::from_millis(20);
 /// eight-minute history, and on a slow machine a history is over a minute longer than its faults.
 const IDLERS_FROM: Duration = Duration::from_secs(6 * 60 + 30);
 
+/// The length of a run or a search, and its seed.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct RunArguments {
-    /// The fault plan
-    #[arg(long, value_enum, default_value_t = Kind::ReplicaKill)]
-    pub plan: Kind,
-    /// Start the cluster with TLS on every link
-    #[arg(long, conflicts_with = "cluster")]
-    pub tls: bool,
+pub(crate) struct Extent {
     /// How long to inject faults; a bare number is minutes [default: 1m]
     #[arg(long, value_name = "TIME", conflicts_with = "seconds")]
     #[arg(value_parser = |text: &str| Minutes.parse(text, 1.0 / 60.0..=24.0 * 60.0))]
@@ -41,6 +36,28 @@ pub(crate) struct RunArguments {
     /// Random seed for faults and workload [default: random]
     #[arg(long)]
     seed: Option<u64>,
+}
+
+impl Extent {
+    pub fn length(&self) -> Duration {
+        self.seconds.or(self.minutes).unwrap_or(LENGTH_DEFAULT)
+    }
+
+    pub fn seed(&self) -> u64 {
+        self.seed.unwrap_or_else(|| rand::random::<u32>().into())
+    }
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct RunArguments {
+    /// The fault plan
+    #[arg(long, value_enum, default_value_t = Kind::ReplicaKill)]
+    pub plan: Kind,
+    /// Start the cluster with TLS on every link
+    #[arg(long, conflicts_with = "cluster")]
+    pub tls: bool,
+    #[command(flatten)]
+    pub extent: Extent,
     /// Stop early after this many operations
     #[arg(long, value_name = "N", default_value_t = EVENTS_MAX, value_parser = operations)]
     pub operations: usize,
@@ -97,11 +114,7 @@ pub(crate) struct RunArguments {
 
 impl RunArguments {
     pub fn length(&self) -> Duration {
-        self.seconds.or(self.minutes).unwrap_or(LENGTH_DEFAULT)
-    }
-
-    pub fn seed(&self) -> u64 {
-        self.seed.unwrap_or_else(|| rand::random::<u32>().into())
+        self.extent.length()
     }
 
     pub fn ready_within(&self) -> Duration {

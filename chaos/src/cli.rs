@@ -3,15 +3,19 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
-use agora_checker::check::check_history;
+use agora_checker::check::{Check, check_history};
 use agora_checker::history::{self, Event};
+use agora_runtime::Shutdown;
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
+use tokio::runtime::Runtime;
 
-use crate::arguments::RunArguments;
+use crate::arguments::{Extent, RunArguments};
 use crate::faults::{Kind, Plan, Reach, disks};
 use crate::report::{Ending, Report, print, print_checks};
+use crate::search::Search;
 
 const COULD_NOT_RUN: u8 = 2;
 
@@ -35,6 +39,8 @@ enum Command {
             started it. A second Ctrl-C skips the wait, but still cleans up."
     )]
     Run(Box<RunArguments>),
+    /// Search for disk faults after which a write is lost that some copy still holds, as the plan `disks` does last
+    Search(SearchArguments),
     /// Recheck histories saved with --history (only the checks that need no cluster)
     #[command(
         after_help = "Examples:\n  agora chaos check history.jsonl\n  agora chaos check runs/*.jsonl\n\nExit \
@@ -43,6 +49,18 @@ enum Command {
             history does not include the cluster's final state."
     )]
     Check(CheckArguments),
+}
+
+#[derive(Args)]
+struct SearchArguments {
+    #[command(flatten)]
+    extent: Extent,
+    /// Use TLS on every link
+    #[arg(long)]
+    tls: bool,
+    /// Search another build of `agora`
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -115,6 +133,7 @@ pub fn run_from(args: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode 
     }
     let done = match &command {
         Command::Run(arguments) => execute(arguments),
+        Command::Search(arguments) => search_only(arguments),
         Command::Check(arguments) => Ok(check_files(arguments)),
     };
     match done {
@@ -136,16 +155,20 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
         // Before the runtime starts its threads, which inherit the namespace.
         disks::unshare_mounts()?;
     }
-    let plan = Plan::draw(name, arguments.seed(), arguments.length(), arguments.customer_nodes(), reach);
+    let plan =
+        Plan::draw(name, arguments.extent.seed(), arguments.length(), arguments.customer_nodes(), reach);
     let mut outputs = Outputs::open(arguments)?;
     let history = outputs.history.take();
     // Each client has connections of its own.
     agora_runtime::raise_open_files();
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build().context("can't start a runtime")?;
+    let runtime = Runtime::new().context("can't start a runtime")?;
     let report = runtime.block_on(crate::run::run(arguments, &plan, history));
     runtime.shutdown_background();
-    let report = report?;
+    let mut report = report?;
+    if name == Kind::Disks && reach == Reach::Everything && report.ending == Ending::Held {
+        report.checks.push(search(None, arguments.tls, plan.seed, plan.length)?);
+        report.ending = Ending::of(&report.checks, None, true, &[]);
+    }
     print(&report);
     match outputs.write(&report) {
         // A write error must not hide a violation's exit code.
@@ -153,6 +176,20 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
         written => written?,
     }
     Ok(ExitCode::from(report.ending.exit_code()))
+}
+
+fn search_only(SearchArguments { extent, tls, program }: &SearchArguments) -> anyhow::Result<ExitCode> {
+    let checks = [search(program.as_deref(), *tls, extent.seed(), extent.length())?];
+    let ending = Ending::of(&checks, None, true, &[]);
+    print_checks(&checks);
+    say!("{}", ending.tell());
+    Ok(ExitCode::from(ending.exit_code()))
+}
+
+fn search(program: Option<&Path>, tls: bool, seed: u64, length: Duration) -> anyhow::Result<Check> {
+    let runtime = Runtime::new().context("can't start a runtime")?;
+    let shutdown = runtime.block_on(async { Shutdown::listen() }).context("can't listen for signals")?;
+    Ok(Search::new(program, tls, runtime.handle().clone(), shutdown.stop)?.run(seed, length))
 }
 
 /// Checks every history, continuing after failures.

@@ -32,7 +32,7 @@ pub enum Kind {
     /// and delay messages between customer nodes
     Partitions,
     /// Wipe data directories, crash a whole group or cluster, and do rolling restarts; the `sabotage` feature
-    /// adds slow, stalled and full disks
+    /// adds slow, stalled and full disks. Then `chaos search` runs for as long again
     Disks,
     /// Skew the clocks of running database nodes; needs the `sabotage` feature
     Clocks,
