@@ -20,9 +20,8 @@ pub mod faults;
 mod liveness;
 pub mod report;
 mod run;
-mod search;
+pub mod search;
 pub mod subject;
 pub mod workload;
 
 pub use cli::{command, run, run_from};
-pub use search::OPERATOR_PROGRAM;

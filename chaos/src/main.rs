@@ -6,7 +6,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     if std::env::args_os()
         .next()
-        .is_some_and(|name| Path::new(&name).ends_with(agora_chaos::OPERATOR_PROGRAM))
+        .is_some_and(|name| Path::new(&name).ends_with(agora_chaos::search::OPERATOR_PROGRAM))
     {
         return agora_cluster::run();
     }

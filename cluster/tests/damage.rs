@@ -113,10 +113,8 @@ async fn running_nodes_with_rot_repair_themselves_and_health_warns_afterwards() 
     let pids = shop.launcher.pids();
     for name in ["customer-2", "product-2"] {
         shop.rot(name, "/tables/", last_byte);
-        until("the old data is deleted", || {
-            shop.run(&format!("logs {name}")).1.contains("the repair is complete")
-        });
-        assert_eq!(shop.files(name, "/repairs/"), [] as [PathBuf; 0]);
+        until("it is repaired", || shop.run(&format!("logs {name}")).1.contains("the repair is complete"));
+        assert_ne!(shop.files(name, "/repairs/"), [] as [PathBuf; 0], "the old data stays for a day");
     }
     shop.assert_whole(1).await;
     assert_eq!(alive(&pids), pids);

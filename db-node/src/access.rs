@@ -10,8 +10,8 @@ pub(crate) fn guard(proof: &Proof, peers: CertRole) -> Guard {
 
 fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> {
     match path {
-        "/agora.v1.database.Database/Status" | "/agora.v1.alarm.Alarms/List" => Ok(()),
-        _ if path.starts_with("/grpc.reflection.") => Ok(()),
+        "/agora.v1.database.Database/Status" => Ok(()),
+        _ if path.starts_with("/grpc.reflection.") || path.starts_with("/agora.v1.alarm.") => Ok(()),
         _ if path.starts_with("/agora.v1.admin.Diagnostics/") => Ok(()),
         "/agora.v1.shop.Shop/Describe" => Ok(()),
         "/agora.v1.shop.Shop/Exchange" => {

@@ -1,8 +1,8 @@
-//! Bootstraps a database from the state in a backup, or from one surviving node after the permanent loss of its
+//! Bootstraps a database from the state in a backup, or from one copy of its data after the permanent loss of its
 //! majority.
 
-use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind};
+use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -10,8 +10,9 @@ use agora_customer::CustomerDb;
 use agora_group::Seed;
 use agora_ledger::Posting;
 use agora_product::ProductDb;
-use agora_runtime::ClusterConfig;
-use agora_storage::{Directory, Repair, StorageError};
+use agora_proto::repair::Position;
+use agora_runtime::{ClusterConfig, Role};
+use agora_storage::{Directory, copy_data};
 use anyhow::{Context, anyhow, bail, ensure};
 
 use crate::args::Kind;
@@ -30,14 +31,9 @@ pub struct Recovered {
 }
 
 /// Holds the new directories until all are complete.
-const UNFINISHED: &str = ".unfinished";
+pub const UNFINISHED: &str = ".unfinished";
 /// Its subdirectory for the copy of the source. No node can have this name.
 const SOURCE: &str = ".source";
-/// The file that a running node keeps locked.
-const LOCK: &str = "lock";
-const SKIPPED: [&str; 3] = ["lost+found", "scratch", "repairs"];
-/// Deeper than any data directory. It ends cycles of symlinks.
-const DEPTH_MAX: usize = 8;
 
 impl NewShop {
     /// Restores the customer database.
@@ -66,39 +62,54 @@ async fn restore(kind: Kind, config: &ClusterConfig, seed: Seed) -> anyhow::Resu
     restored.with_context(|| format!("can't restore the {} database", kind.name()))
 }
 
-/// Creates data directories under `into` for all nodes of a database, from the data of node `name`. That node
-/// must be stopped, and its data is only read. Must be called within a tokio runtime.
+fn kind_of(role: Role) -> anyhow::Result<Kind> {
+    [Kind::Customer, Kind::Product, Kind::Financial]
+        .into_iter()
+        .find(|kind| kind.role() == role)
+        .context("that is no store")
+}
+
+/// The position of the copy at `source`, if a recovery can read all of it. It works in `scratch`, which it removes.
+/// Must be called within a tokio runtime.
 ///
 /// # Errors
-/// The node is unknown or running, its data is unusable, or a target exists. No directory is created then.
-pub async fn recover(config: &ClusterConfig, name: &str, into: &Path) -> anyhow::Result<Recovered> {
-    let is_of = |kind: &Kind| config.find(kind.role(), name).is_ok();
-    let kind = [Kind::Customer, Kind::Product, Kind::Financial].into_iter().find(is_of);
-    let kind = kind.with_context(|| format!("the cluster file has no database node \"{name}\""))?;
-    let survivor = config.data_of(name);
-    if !survivor.is_dir() {
-        bail!("{} does not exist", survivor.display());
-    }
+/// The copy is in use or unusable.
+pub async fn examine(
+    config: &ClusterConfig,
+    role: Role,
+    source: &Path,
+    scratch: &Path,
+) -> anyhow::Result<Position> {
+    let mut staging = ClusterConfig { data: scratch.into(), ..config.clone() };
+    staging.endpoints_mut(role).truncate(1);
+    let examined = fill(kind_of(role)?, source, &staging).await;
+    // On failure the next attempt deletes it.
+    let _ = fs::remove_dir_all(scratch);
+    examined
+}
+
+/// Creates data directories under `into` for all members of a store, from the copy at `survivor`, which is only read.
+/// Must be called within a tokio runtime.
+///
+/// # Errors
+/// The copy is in use or unusable, or a target exists. No directory is created then.
+pub async fn recover(
+    config: &ClusterConfig,
+    role: Role,
+    survivor: &Path,
+    into: &Path,
+) -> anyhow::Result<Recovered> {
+    let kind = kind_of(role)?;
     let names = member::members(kind, config).into_values().map(|(name, _)| name);
     let directories: Vec<(String, PathBuf)> = names.map(|name| (name.clone(), into.join(name))).collect();
     if let Some((_, path)) = directories.iter().find(|(_, path)| path.exists()) {
         bail!("{} already exists", path.display());
     }
-    let (source, absolute) = (survivor.canonicalize()?, std::path::absolute(into)?);
-    let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
-    if existing.is_some_and(|path| path.starts_with(source)) {
-        bail!("{} is inside {}, which must stay unchanged", into.display(), survivor.display());
-    }
-    // The data is private to its owner.
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(into)?;
-    let unfinished = into.join(UNFINISHED);
-    if unfinished.exists() {
-        fs::remove_dir_all(&unfinished)?;
-    }
-    let filled = fill_from_newest(kind, config, name, &unfinished).await;
+    let staging = ClusterConfig { data: into.join(UNFINISHED), ..config.clone() };
+    let filled = fill(kind, survivor, &staging).await;
     let filled = filled
         .with_context(|| format!("can't recover the {} database from {}", kind.name(), survivor.display()));
-    let recovered = filled.and_then(|(upto, staging)| {
+    let recovered = filled.and_then(|Position { index: upto, .. }| {
         for (name, path) in &directories {
             fs::rename(staging.data_of(name), path)?;
         }
@@ -107,7 +118,7 @@ pub async fn recover(config: &ClusterConfig, name: &str, into: &Path) -> anyhow:
         Ok(Recovered { database: kind.name(), upto, directories })
     });
     // On failure the next attempt deletes it.
-    let _ = fs::remove_dir_all(&unfinished);
+    let _ = fs::remove_dir_all(&staging.data);
     recovered
 }
 
@@ -121,92 +132,36 @@ async fn create_all(kind: Kind, config: &ClusterConfig) -> anyhow::Result<Vec<Di
     Ok(directories)
 }
 
-/// A node whose repair has not finished also has the data that it set aside, which may be the only whole copy.
-async fn fill_from_newest(
-    kind: Kind,
-    config: &ClusterConfig,
-    name: &str,
-    unfinished: &Path,
-) -> anyhow::Result<(u64, ClusterConfig)> {
-    let staging = |name: String| ClusterConfig { data: unfinished.join(name), ..config.clone() };
-    let (own, first) = (config.data_of(name), staging("own".into()));
-    let mut newest = fill(kind, own.clone(), name, &first).await.map(|upto| (upto, first));
-    let is_running = |error: &anyhow::Error| matches!(error.downcast_ref(), Some(StorageError::InUse { .. }));
-    for repair in Repair::all(&own)?.into_iter().filter(Repair::has_old_data) {
-        if newest.as_ref().is_err_and(is_running) {
-            break;
-        }
-        let (staging, old) = (staging(repair.began_ms.to_string()), repair.path.display());
-        match fill(kind, repair.path.clone(), name, &staging).await {
-            Ok(upto) if newest.as_ref().is_ok_and(|(newest, _)| *newest >= upto) => {}
-            Ok(upto) => {
-                tracing::warn!(
-                    "using {old}, which the node set aside for a repair, and which is ahead of its new data"
-                );
-                newest = Ok((upto, staging));
-            }
-            Err(error) => tracing::warn!("the data that the node set aside is of no use: {error:#}"),
-        }
+/// Creates the directories of `staging`, whose data directory it first empties.
+async fn fill(kind: Kind, source: &Path, staging: &ClusterConfig) -> anyhow::Result<Position> {
+    let (own, absolute) = (source.canonicalize()?, std::path::absolute(&staging.data)?);
+    let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
+    if existing.is_some_and(|path| path.starts_with(own)) {
+        bail!("{} is inside {}, which must stay unchanged", staging.data.display(), source.display());
     }
-    newest
-}
-
-async fn fill(kind: Kind, source: PathBuf, name: &str, staging: &ClusterConfig) -> anyhow::Result<u64> {
-    let copied = ClusterConfig { data: staging.data.join(SOURCE), ..staging.clone() };
-    let copy = copied.data_of(name);
-    let [source_name, copy_name] = [&source, &copy].map(|path| path.display().to_string());
-    tokio::task::spawn_blocking(move || copy_data(&source, &copy)).await??;
+    if staging.data.exists() {
+        fs::remove_dir_all(&staging.data)?;
+    }
+    // The data is private to its owner.
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&staging.data)?;
+    let (from, to) = (source.to_owned(), staging.data.join(SOURCE));
+    let [source_name, copy_name] = [&from, &to].map(|path| path.display().to_string());
+    tokio::task::spawn_blocking(move || copy_data(&from, &to)).await??;
     // Name the source in errors, since the copy is about to be deleted.
-    let rename = |error| anyhow!(format!("{error:#}").replace(&copy_name, &source_name));
-    replay(kind, &copied, name, staging).await.map_err(rename)
+    replay(kind, staging)
+        .await
+        .map_err(|error| anyhow!(format!("{error:#}").replace(&copy_name, &source_name)))
 }
 
-async fn replay(
-    kind: Kind,
-    config: &ClusterConfig,
-    name: &str,
-    staging: &ClusterConfig,
-) -> anyhow::Result<u64> {
-    let survivor = data::open(kind, name, config).await?;
-    let (members, directories) = (member::members(kind, config), create_all(kind, staging).await?);
-    let (replication, runtime) = (member::replication(kind, config), tokio::runtime::Handle::current());
+async fn replay(kind: Kind, staging: &ClusterConfig) -> anyhow::Result<Position> {
+    // It may lie in the place of another member.
+    let path = staging.data.join(SOURCE);
+    let owner = Directory::owner_of(&path).map(|identity| identity.node).unwrap_or_default();
+    let survivor = data::open_at(kind, &owner, staging, path).await?;
+    let (members, directories) = (member::members(kind, staging), create_all(kind, staging).await?);
+    let (replication, runtime) = (member::replication(kind, staging), tokio::runtime::Handle::current());
     let filled = tokio::task::spawn_blocking(move || {
         runtime.block_on(replication.recover(member::machine(kind), &survivor, &members, &directories))
     });
     Ok(filled.await??)
-}
-
-/// Copies a stopped node's data directory. Opening one replays and tidies it, so recovery opens only a copy. Only
-/// reads `source`, which may be on a read-only file system. Blocks.
-fn copy_data(source: &Path, copy: &Path) -> anyhow::Result<()> {
-    let lock = match File::open(source.join(LOCK)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        opened => Some(opened.context("can't open its lock file")?),
-    };
-    match lock.as_ref().map_or(Ok(()), File::try_lock_shared) {
-        Err(TryLockError::WouldBlock) => bail!(StorageError::InUse { directory: source.to_owned() }),
-        locked => locked.context("can't lock it")?,
-    }
-    copy_tree(source, copy, 0)
-}
-
-fn copy_tree(from: &Path, to: &Path, depth: usize) -> anyhow::Result<()> {
-    ensure!(depth <= DEPTH_MAX, "{} is nested too deeply for a data directory", from.display());
-    let failed = || format!("can't copy {} to {}", from.display(), to.display());
-    let metadata = from.metadata().with_context(failed)?;
-    if metadata.is_file() {
-        // Not `fs::copy`, which would keep a read-only mode.
-        File::open(from)
-            .and_then(|mut file| io::copy(&mut file, &mut File::create(to)?))
-            .with_context(failed)?;
-    } else if metadata.is_dir() {
-        fs::create_dir_all(to).with_context(failed)?;
-        for entry in fs::read_dir(from).with_context(failed)? {
-            let name = entry.with_context(failed)?.file_name();
-            if SKIPPED.iter().all(|skipped| name != *skipped) {
-                copy_tree(&from.join(&name), &to.join(&name), depth + 1)?;
-            }
-        }
-    }
-    Ok(())
 }

@@ -1,10 +1,12 @@
 //! Opens a node's data directory, with the identity, log medium and cache size that its configuration gives it.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use agora_group::AnotherPlace;
 use agora_runtime::{ClusterConfig, History, LogStore};
-use agora_storage::{Directory, HISTORY_CACHE_BYTES, Identity, Medium, StorageError};
+use agora_sabotage::Guarantee;
+use agora_storage::{Directory, HISTORY_CACHE_BYTES, Identity, Medium, REMEDIES, StorageError, position_of};
 use anyhow::{Context, anyhow};
 
 use crate::args::Kind;
@@ -14,9 +16,18 @@ const HISTORY_CACHE: &str = "AGORA_HISTORY_CACHE_MIB";
 
 /// Opens the data directory of a node, or creates it.
 pub(crate) async fn open(kind: Kind, name: &str, config: &ClusterConfig) -> anyhow::Result<Directory> {
+    open_at(kind, name, config, config.data_of(name)).await
+}
+
+pub(crate) async fn open_at(
+    kind: Kind,
+    name: &str,
+    config: &ClusterConfig,
+    path: PathBuf,
+) -> anyhow::Result<Directory> {
     let identity =
         Identity { cluster: config.cluster.clone(), node: name.into(), database: kind.name().into() };
-    let (path, history) = (config.data_of(name), config.history);
+    let history = config.history;
     let medium = match (kind, config.log.product) {
         (Kind::Product, LogStore::Sled) => Medium::Sled,
         _ => Medium::Files,
@@ -32,10 +43,15 @@ pub(crate) async fn open(kind: Kind, name: &str, config: &ClusterConfig) -> anyh
 pub(crate) fn open_ledger(path: &Path, history: History) -> anyhow::Result<Directory> {
     let identity =
         Identity { cluster: "any".into(), node: "any".into(), database: Kind::Financial.name().into() };
-    let directory = open_directory(path, &identity, Medium::Files, history)?;
-    // It may be the only copy.
-    directory.log().keep_high_water_mark()?;
-    Ok(directory)
+    open_directory(path, &identity, Medium::Files, history)
+}
+
+/// Refuses the directory of another member, before anything is written to it. Its position tells even if its identity
+/// file is corrupt, or names nobody, as a ledger's does. Blocks.
+pub(crate) fn check_owner(path: &Path, member: usize) -> anyhow::Result<()> {
+    let owner = position_of(path).and_then(|position| position.member).map(|owner| owner as usize);
+    AnotherPlace::check(&path.display().to_string(), owner, member)
+        .map_err(|error| anyhow!("{error}{REMEDIES}"))
 }
 
 fn open_directory(
@@ -47,7 +63,15 @@ fn open_directory(
     let cache_bytes = history_cache_bytes(history, std::env::var_os(HISTORY_CACHE))?;
     let opened = Directory::open_with(path, identity, medium)
         .inspect_err(|error| warn_if_unmarked(Directory::mark_unopened(path, error)));
-    let opened = opened.inspect(|directory| directory.state().set_history_cache_bytes(cache_bytes));
+    let opened = opened.and_then(|directory| {
+        directory.state().set_history_cache_bytes(cache_bytes);
+        // The mark would give a sabotaged fsync away. It spares the ledger, which would stall the run that looks for it.
+        let is_sabotaged = agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Guarantee::Durability);
+        if !is_sabotaged || identity.database == Kind::Financial.name() {
+            directory.log().keep_high_water_mark()?;
+        }
+        Ok(directory)
+    });
     opened.map_err(|error| match error {
         StorageError::Io { .. } if !error.is_full_disk() => anyhow!("{error}{}", error.remedies()),
         error => error.into(),

@@ -48,6 +48,7 @@ async fn start_and_serve(kind: Kind, name: String, run: Run) -> anyhow::Result<(
     if let Some(listener) = server.metrics {
         spawn(agora_runtime::telemetry::serve(listener, probes.http()));
     }
+    data::check_owner(&run.config.data_of(&name), member::id_of(kind, &run.config, &name)?)?;
     let opened = data::open(kind, &name, &run.config).await;
     let node = Node::start(kind, &name, run, opened, &server.proof, probes).await?;
     // For scrapers. With TLS they negotiate HTTP/2, and dialers wait for the server to speak first.
@@ -142,10 +143,10 @@ impl Node {
         let keeper = Keeper::new(kind, name, config, proof, group.clone(), guard.clone(), service.clone());
         routes.add_service(keeper.server());
         spawn(stop.clone().run_until_cancelled_owned(keeper.run().boxed()).map(drop));
-        let repairer = Repairer::start(kind, name, run, dialer, group.clone(), service.clone()).await?;
-        routes.add_service(repairer.backer(guard.clone()));
-        let counted = Arc::clone(&repairer);
-        routes.add_service(service.alarms(Box::new(move || counted.recent_repairs())));
+        let repairer =
+            Repairer::start(kind, name, run, dialer, guard.clone(), group.clone(), service.clone()).await?;
+        routes.add_service(repairer.backer());
+        routes.add_service(repairer.alarms());
         let upkeep = member.as_ref().map(|(_, upkeep)| upkeep.clone());
         let warnings = move || upkeep.iter().flat_map(Upkeep::warnings).chain(repairer.warnings()).collect();
         routes.add_service(service.server());

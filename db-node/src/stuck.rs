@@ -24,6 +24,7 @@ pub(crate) async fn watch(group: GroupHandle, query: Bytes) {
         let has_progressed = std::mem::replace(&mut applied, status.applied) != status.applied;
         // The advice to restart would destroy the last copy of a deleted directory.
         let has_known_cause = status.not_ready_because.is_some()
+            || is_cut_off(&group)
             || [Kind::Deleted, Kind::Damaged].into_iter().any(|kind| alarms.is_raised(kind));
         if has_progressed || has_known_cause || matches!(answer, Some(Ok(_))) {
             (quiet_ticks, probe) = (0, None);
@@ -40,6 +41,12 @@ pub(crate) async fn watch(group: GroupHandle, query: Bytes) {
             || format!("it is stuck at log position {applied}: check its disk, and restart it if this lasts");
         alarms.set(Kind::Stuck, (quiet_ticks >= STUCK_TICKS).then(why));
     }
+}
+
+/// A follower hears from its leader for a while, although both are cut off from the majority.
+fn is_cut_off(group: &GroupHandle) -> bool {
+    let unreachable = group.diagnostics().unreachable.len();
+    unreachable > 0 && 2 * unreachable >= group.members().members.len()
 }
 
 #[cfg(test)]

@@ -195,7 +195,9 @@ async fn a_file_with_a_gap_in_its_ids_restarts_and_recovers_the_group() {
     for file in [&changed, &recovered] {
         names[1..].iter().for_each(|name| nodes.kill(name));
         if file == &recovered {
-            agora_db_node::recover(&changed, &names[1], &recovered.data).await.unwrap();
+            agora_db_node::recover(&changed, Role::Customer, &changed.data_of(&names[1]), &recovered.data)
+                .await
+                .unwrap();
         }
         for name in &names[1..] {
             nodes.set_cluster_file(name, file);

@@ -10,7 +10,7 @@ use agora_proto::alarm::Kind;
 use agora_proto::shop::DescribeRequest;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_runtime::Role;
-use agora_storage::Repair;
+use agora_storage::{Repair, position_of};
 use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -68,11 +68,11 @@ impl Members {
         Repair::all(&self.data(member)).unwrap()
     }
 
-    /// Whether a node has completed this many repairs. Each ends with a comparison of checksums.
+    /// Whether a node has completed this many repairs.
     fn is_repaired(&self, member: usize, times: usize) -> bool {
         let repairs = self.repairs(member);
         assert!(repairs.len() <= times, "{repairs:?}");
-        repairs.len() == times && !repairs.iter().any(Repair::has_old_data)
+        repairs.len() == times && position_of(&self.data(member)).is_some_and(|it| it.member.is_some())
     }
 
     async fn until_repaired(&self, member: usize, times: usize) {
@@ -83,7 +83,7 @@ impl Members {
     /// Waits until a node gives this reason for not repairing itself, and checks that it has not.
     async fn until_refused(&self, member: usize, why: &str) {
         self.until_unready(member, why).await;
-        assert!(self.alarm(member, Kind::Damaged).await.unwrap().contains("replace-node"));
+        assert!(self.alarm(member, Kind::Damaged).await.unwrap().contains("`agora health`"));
         assert!(self.data(member).join("damaged").exists());
     }
 }
@@ -177,7 +177,7 @@ async fn a_lone_node_exits_and_one_that_may_not_repair_itself_waits() {
     let file = group.nodes.file.to_toml().unwrap() + "[repair]\nautomatic = false\n";
     fs::write(group.nodes.config(), file).unwrap();
     group.mark(0);
-    group.until_refused(0, "a bad sector. Check the disk").await;
+    group.until_refused(0, "a bad sector. `agora health`").await;
     group.write(5).await;
     assert_eq!((lone.repairs(0), group.repairs(0)), (vec![], vec![]));
 }
@@ -186,7 +186,7 @@ async fn a_lone_node_exits_and_one_that_may_not_repair_itself_waits() {
 async fn a_node_on_the_data_of_another_group_keeps_it() {
     let (mut group, mut other) =
         tokio::join!(Members::opened(Role::Product, 3), Members::opened(Role::Product, 3));
-    let noted = || fs::read(other.data(0).join("group")).is_ok_and(|id| !id.is_empty());
+    let noted = || position_of(&other.data(0)).is_some_and(|it| it.group != 0);
     until("it has noted its group", async || noted()).await;
     other.kill(&[0, 1, 2]);
     group.kill(&[0]);
@@ -200,7 +200,7 @@ async fn a_node_on_the_data_of_another_group_keeps_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn recovery_finds_the_data_that_a_repair_set_aside_and_the_new_group_wipes_no_unknown_data() {
+async fn recovery_reads_the_data_that_a_repair_set_aside_and_the_new_group_wipes_no_unknown_data() {
     let mut group = Members::opened(Role::Product, 3).await;
     let item = register_item(&group.nodes.product(), "last").await.id.unwrap();
     let current = async |name| group.nodes.status(name, true).await.unwrap().applied;
@@ -212,16 +212,19 @@ async fn recovery_finds_the_data_that_a_repair_set_aside_and_the_new_group_wipes
     group.start(&[0]);
     group.until_unready(0, "it is repairing itself").await;
     let into = group.nodes.config().with_file_name("new");
-    let recover = async |group: &Members| agora_db_node::recover(&group.nodes.file, "product-1", &into).await;
-    assert!(format!("{:#}", recover(&group).await.unwrap_err()).contains("in use"));
+    let file = group.nodes.file.clone();
+    let recover = async |from: PathBuf| agora_db_node::recover(&file, Role::Product, &from, &into).await;
+    assert!(format!("{:#}", recover(group.data(0)).await.unwrap_err()).contains("in use"));
     group.kill(&[0]);
-    for (name, path) in recover(&group).await.unwrap().directories.into_iter().take(2) {
+    for (name, path) in
+        recover(group.repairs(0).remove(0).path).await.unwrap().directories.into_iter().take(2)
+    {
         group.nodes.delete_data(&name);
         fs::rename(path, group.nodes.file.data_of(&name)).unwrap();
     }
-    let _ = fs::remove_file(group.data(2).join("group"));
+    let _ = fs::remove_file(group.data(2).join("position"));
+    flip_bit(&group.data(2).join("identity"), 60);
     group.start(&[0, 1, 2]);
-    group.corrupt(2);
     group.until_refused(2, "the corrupt data may be from before").await;
     assert!(items::item(&group.nodes.product(), item).await.is_some());
 }
@@ -405,4 +408,64 @@ async fn a_node_whose_checksum_differs_keeps_its_old_data() {
     group.nodes.start_by(command, &group.names[0]);
     until("it notices", async || group.nodes.log(&group.names[0]).contains("its checksum differs")).await;
     assert!(group.repairs(0)[0].has_old_data());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_data_goes_after_a_day_if_the_new_is_known_to_contain_it() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::opened(role, 3).await;
+        for times in 1..=3 {
+            group.mark(0);
+            group.until_repaired(0, times).await;
+        }
+        group.kill(&[0]);
+        let [contained, unknown, recent] = group.repairs(0).try_into().unwrap();
+        let aged = |repair: &Repair, ms: &str| {
+            let path = repair.path.with_file_name(ms);
+            fs::rename(&repair.path, &path).map(|()| path).unwrap()
+        };
+        let (contained, unknown) = (aged(&contained, "1"), aged(&unknown, "2"));
+        fs::remove_file(unknown.join("position")).unwrap();
+        let repairing =
+            |group: &Members| group.nodes.log(&group.names[0]).matches("it is repairing itself").count();
+        let before = repairing(&group);
+        group.start(&[0]);
+        until("it is deleted", async || !contained.exists()).await;
+        assert!(unknown.join("log").exists() && recent.has_old_data());
+        assert_eq!(repairing(&group), before, "a restart is no repair");
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_instance_of_a_moved_node_is_not_granted_a_repair() {
+    let mut group = Members::opened(Role::Product, 3).await;
+    let (mut moved, elsewhere) = (group.nodes.file.clone(), Members::new(Role::Product, 1));
+    moved.product[0].address = elsewhere.nodes.file.product[0].address.clone();
+    group.kill(&[1, 2]);
+    group.names[1..].iter().for_each(|name| group.nodes.set_cluster_file(name, &moved));
+    group.start(&[1, 2]);
+    group.mark(0);
+    group.until_refused(0, "where no damaged node answers").await;
+    assert_eq!(group.repairs(0), []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_written_to_a_peers_directory_although_its_identity_is_corrupt() {
+    let mut group = Members::opened(Role::Product, 3).await;
+    until("it has noted its owner", async || {
+        position_of(&group.data(1)).is_some_and(|it| it.member.is_some())
+    })
+    .await;
+    group.kill(&[0, 1]);
+    group.nodes.delete_data(&group.names[0]);
+    fs::rename(group.data(1), group.data(0)).unwrap();
+    flip_bit(&group.data(0).join("identity"), 60);
+    let contents = |group: &Members| {
+        Vec::from_iter(files(&group.data(0)).into_iter().map(|it| (fs::read(&it).unwrap(), it)))
+    };
+    let before = contents(&group);
+    group.start(&[0]);
+    assert_eq!(group.nodes.ended(&group.names[0]).code(), Some(1));
+    assert!(group.nodes.log(&group.names[0]).contains("belongs to member 2") && contents(&group) == before);
 }

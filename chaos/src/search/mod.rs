@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::operator::Outcome;
 use self::shop::{Shop, Writes};
-use self::story::{ALL, Fault, MEMBERS, Round, Run, Story};
+use self::story::{ALL, MEMBERS};
+pub use self::story::{Fault, Round, Run, Story};
 
 /// Under this name, the `chaos` program runs the operator's commands.
 pub const OPERATOR_PROGRAM: &str = "agora-operator";
@@ -32,7 +33,8 @@ pub const OPERATOR_PROGRAM: &str = "agora-operator";
 const STORIES_PER_CORE: usize = 2;
 const REPAIR_WITHIN: Duration = Duration::from_secs(4);
 
-pub(crate) struct Search {
+/// Tells stories on one build.
+pub struct Search {
     program: PathBuf,
     tls: bool,
     has_strace: bool,
@@ -102,7 +104,7 @@ impl Search {
     }
 
     /// Returns what went wrong. The files of a story that fails are kept.
-    fn tell(&self, story: &Story) -> anyhow::Result<Option<String>> {
+    pub fn tell(&self, story: &Story) -> anyhow::Result<Option<String>> {
         let home = tempfile::Builder::new().prefix("agora-story-").tempdir()?;
         let (mut shop, mut diary) = (Shop::new(self, home.path(), story.store)?, Vec::new());
         shop.start(ALL, true)?;
@@ -144,7 +146,7 @@ fn play(shop: &mut Shop<'_>, round: &Round, diary: &mut Vec<String>) -> anyhow::
     if !held.is_subset(&all_of(&after)) {
         return Ok(Some("Agora removed the last readable copy of a write".into()));
     }
-    let served = (0..MEMBERS).map(|member| after.get(&shop.directory(member)).cloned().unwrap_or_default());
+    let served = (0..MEMBERS).filter_map(|member| after.get(&shop.directory(member)).cloned());
     let served = served.reduce(|all, own| &all & &own).unwrap_or_default();
     Ok(match outcome {
         Some(Outcome::Healthy) => {

@@ -51,14 +51,15 @@ pub(super) fn follow_health(shop: &mut Shop<'_>, diary: &mut Vec<String>) -> any
         let mut steps = Vec::from_iter(problems.iter().flat_map(|problem| steps_in(problem, &shop.members)));
         for name in shop.members.clone().iter().filter(|name| !shop.runs(name)).collect::<Vec<_>>() {
             let log = fs::read_to_string(shop.log(name))?;
-            steps.extend(
-                log.lines()
-                    .last()
-                    .filter(|it| it.contains("`agora replace-node`"))
-                    .map(|_| Step::Replace(name.clone())),
-            );
+            let last = log
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .replace("replace-node`", &format!("replace-node {name}`"));
+            steps.extend(steps_in(&last.replace("STORE", &shop.store.to_string()), &shop.members));
         }
         // Every advice to replace a node is for a group that serves.
+        steps.sort_by_key(|step| *step != Step::Start);
         steps.retain(|step| {
             !tried.contains(step) && (health == "degraded" || !matches!(step, Step::Replace(_)))
         });
@@ -75,6 +76,7 @@ pub(super) fn follow_health(shop: &mut Shop<'_>, diary: &mut Vec<String>) -> any
                 diary.push(format!("{step:?} {said}"));
                 match step {
                     _ if !is_done && said.contains("diverged") => return Ok(Outcome::Diverged),
+                    _ if !is_done && said.contains("no copy here") => return Ok(Outcome::Stuck(said)),
                     Step::Run(_) if is_done => tried.clear(),
                     step => tried.push(step),
                 }
@@ -95,7 +97,9 @@ fn steps_in(problem: &str, members: &[String]) -> Vec<Step> {
                 steps.extend(members.iter().map(|name| Step::Run(part.replace("NODE", name))));
             }
             ["agora", "recover", _, ..] => steps.push(Step::Run(part.into())),
-            _ if part.contains("; restart ") || part.contains("; start ") => steps.push(Step::Start),
+            _ if ["; restart ", "; start ", "; check "].iter().any(|words| part.contains(words)) => {
+                steps.push(Step::Start)
+            }
             _ => {}
         }
     }

@@ -1,4 +1,5 @@
 //! A story: rounds of disk faults in one store, drawn from a seed. It knows no process or file.
+#![allow(missing_docs)]
 
 use std::fmt;
 
@@ -13,7 +14,7 @@ pub(super) const ALL: [bool; MEMBERS] = [true; MEMBERS];
 
 /// What happens to the directory of a member while it is down. A number picks the file, the bit or the length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub enum Fault {
     FlippedBit(u32),
     /// It has found corruption once, and its data reads well again.
     Marked,
@@ -35,7 +36,7 @@ pub(super) enum Fault {
 
 /// What runs after a round's faults. Every round ends with a kill of all processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Run {
+pub enum Run {
     /// These members get writes, and run for so many ms more.
     Writes([bool; MEMBERS], u64),
     /// These members run for so many ms without the other stores.
@@ -47,7 +48,7 @@ pub(super) enum Run {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Round {
+pub struct Round {
     /// It stays the same when the story shrinks.
     pub number: usize,
     pub faults: Vec<(usize, Fault)>,
@@ -56,7 +57,7 @@ pub(super) struct Round {
 
 /// It follows a round 0, in which all members take writes, and its last round is the operator's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Story {
+pub struct Story {
     pub store: Role,
     pub rounds: Vec<Round>,
 }
@@ -65,31 +66,40 @@ impl Story {
     /// Each story has only a few kinds of faults, so that they meet each other more often than in an even mix.
     pub fn draw(seed: u64) -> Story {
         let random = &mut StdRng::seed_from_u64(seed);
-        let kinds = Vec::from_iter((0..random.random_range(1..=3)).map(|_| random.random_range(0..12)));
-        let (mut rounds, last) = (Vec::<Round>::new(), random.random_range(2..=4));
+        let kinds = Vec::from_iter((0..random.random_range(1..=2)).map(|_| random.random_range(0..15)));
+        let (mut rounds, last) = (Vec::<Round>::new(), random.random_range(3..=4));
+        // The member that was last down has missed writes, so the other two matter most.
+        let mut behind = None;
         for number in 1..=last {
             let mut members = [0, 1, 2];
             members.shuffle(random);
-            let hit =
-                if number == 1 && random.random_bool(0.6) { 0 } else { pick(random, &[1, 1, 1, 2, 2, 3]) };
+            let is_aimed = random.random_bool(0.8);
+            members.sort_by_key(|member| is_aimed && behind == Some(*member));
+            let hit = if random.random_bool(if number == 1 { 0.7 } else { 0.15 }) {
+                0
+            } else {
+                pick(random, &[1, 1, 1, 2, 2, 3, 3])
+            };
             let fault = draw_fault(pick(random, &kinds), number, random);
             let mut faults = Vec::from_iter(members[..hit].iter().map(|member| (*member, fault)));
             // People undo what they regret.
             let moved = rounds.iter().flat_map(|round| &round.faults).filter(|(_, fault)| fault.replaces());
             if let Some((member, _)) =
-                Vec::from_iter(moved).choose(random).filter(|_| random.random_bool(0.3))
+                Vec::from_iter(moved).choose(random).filter(|_| random.random_bool(0.5))
             {
                 faults = vec![(*member, Fault::PutBack)];
             }
-            let down = random.random_range(0..=MEMBERS);
+            // A quorum without the member that knows best, or any.
+            let down = if is_aimed && hit < 2 { members[1] } else { random.random_range(0..2 * MEMBERS) };
             let up = [0, 1, 2].map(|member| member != down);
             let run = match random.random_range(0..10) {
                 _ if number == last => Run::Operator,
-                0..=5 if hit == 1 && fault.corrupts() => Run::UntilRepair(pick(random, &[0, 0, 30, 200])),
-                0..=1 if hit > 0 => Run::Alone(up, pick(random, &[100, 2500])),
-                2..=3 if hit > 1 => Run::Operator,
+                0..=6 if hit == 1 && fault.corrupts() => Run::UntilRepair(pick(random, &[0, 0, 30, 200])),
+                0..=4 if hit == MEMBERS => Run::Operator,
+                0..=4 if hit == 2 => Run::Alone(up, pick(random, &[100, 2500, 2500])),
                 _ => Run::Writes(up, pick(random, &[400, 1500])),
             };
+            behind = if matches!(run, Run::UntilRepair(_)) { Some(members[0]) } else { Some(down) };
             rounds.push(Round { number, faults, run });
         }
         Story { store: pick(random, &Role::GROUPS), rounds }
@@ -123,11 +133,12 @@ fn draw_fault(kind: u32, round: usize, random: &mut StdRng) -> Fault {
         1 => Fault::Marked,
         2 => Fault::PassingEio,
         3 => Fault::LastingEio(random.random()),
-        4 => Fault::ZeroedTail(random.random_range(1..4000)),
-        5 => Fault::CutTail(random.random_range(1..4000)),
-        6 | 7 => Fault::Emptied,
-        8 => Fault::Swapped,
-        9 => Fault::Full,
+        4 => Fault::CutTail(random.random_range(1..4000)),
+        5 => Fault::Swapped,
+        6 => Fault::Full,
+        // A node can't see the others by itself, so they come more often.
+        7 | 8 => Fault::ZeroedTail(random.random_range(1..4000)),
+        9 | 10 => Fault::Emptied,
         _ => Fault::RolledBack(random.random_range(0..round.saturating_sub(1).max(1))),
     }
 }

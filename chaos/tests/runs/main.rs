@@ -11,6 +11,7 @@ mod plans;
 mod power;
 mod program;
 mod run;
+mod search;
 #[allow(dead_code, reason = "each test program uses a part of it")]
 #[path = "../../../cluster/tests/common/tool.rs"]
 mod tool;

@@ -8,9 +8,11 @@ use agora_identity::RECORD_VERSION;
 use agora_net::{Usage, Validity};
 use agora_proto::admin::{Era, Inspection, ProbeWriteReply};
 use agora_runtime::{ClusterConfig, Role, Tls};
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, join3};
 
+use crate::copies::Copies;
 use crate::discovery::{add_unlisted_voters, unprobed_voters};
+use crate::ports::is_local;
 use crate::prober::{CHECK_CERTIFICATES, Checksums, Prober};
 use crate::status::{Alarm, ClusterStatus, Condition, ProcessStatus, group_remarks};
 use crate::survey::Survey;
@@ -30,6 +32,7 @@ pub struct Checkup {
     /// By the name of the process, or of the admin.
     processes: BTreeMap<String, Checked>,
     exposure: Option<String>,
+    pub(crate) copies: Copies,
 }
 
 #[derive(Debug, Default)]
@@ -58,6 +61,7 @@ impl Checkup {
             _ => {}
         }
         let (mut processes, prober) = (BTreeMap::new(), Prober::for_cluster(config));
+        let mut copies = Copies::default();
         admin.error = admin.error.or(prober.as_ref().err().map(ToString::to_string));
         if let Ok(prober) = prober {
             add_unlisted_voters(&prober, &mut config.clone(), status).await;
@@ -78,14 +82,22 @@ impl Checkup {
                     && config.find(process.role, &process.name).is_err()
                 {
                     checked.error = Some(UNLISTED.into());
+                } else if process.role.is_group() && !process.answers() && is_local(&process.address) {
+                    let state = agora_storage::unwritable_because(&config.data_of(&process.name));
+                    checked.error = checked
+                        .error
+                        .or(state.map(|it| format!("its disk is {it}, which a restart does not cure")));
                 }
                 checked
             }));
-            let (all, (broken_links, survey)) = join(all, async {
+            let surveyed = async {
                 let survey = Survey::of_status(&prober, status).await;
                 (survey.broken_links(&prober).await, survey)
-            })
-            .await;
+            };
+            let answers = |name: &str| status.processes.iter().any(|it| it.name == name && it.answers());
+            let (all, (broken_links, survey), found) =
+                join3(all, surveyed, Copies::find(config, Some(&prober), answers)).await;
+            copies = found;
             if all.iter().filter_map(|checked| checked.write.as_ref()).any(|write| !write.cached) {
                 refresh(&prober, status).await;
             }
@@ -123,7 +135,7 @@ impl Checkup {
             checked.inspection.unreachable.retain(|link| answers(name) && answers(&link.member));
         }
         processes.entry(Tls::ADMIN.into()).or_insert(admin);
-        Checkup { processes, exposure: config.plaintext_warning() }
+        Checkup { processes, exposure: config.plaintext_warning(), copies }
     }
 
     /// Checks only which processes gave no status because of a refused proof.
@@ -133,7 +145,7 @@ impl Checkup {
             let refusal = if may_answer(process) { prober.refusal(process).await } else { None };
             (process.name.clone(), Checked { refusal, ..Checked::default() })
         });
-        Checkup { processes: join_all(checks).await.into_iter().collect(), exposure: None }
+        Checkup { processes: join_all(checks).await.into_iter().collect(), ..Checkup::default() }
     }
 
     pub(crate) fn refusal(&self, process: &ProcessStatus) -> Option<&'static str> {
@@ -163,13 +175,26 @@ impl Checkup {
 
     /// Broken links, and checks that could not be made.
     pub(crate) fn problems(&self) -> Vec<String> {
-        self.grouped(|checked| {
-            let links = checked.inspection.unreachable.iter();
-            links
-                .map(|link| format!("can't reach {}: {}", link.member, link.reason))
-                .chain(checked.error.clone())
-                .collect()
-        })
+        // The nodes that miss the same peers are one side of a partition.
+        let mut sides = BTreeMap::<Vec<&str>, (Vec<&str>, BTreeSet<&str>)>::new();
+        for (name, Checked { inspection: Inspection { unreachable, .. }, .. }) in &self.processes {
+            let missed = BTreeSet::from_iter(unreachable.iter().map(|link| link.member.as_str()));
+            if !missed.is_empty() {
+                let (side, reasons) = sides.entry(missed.into_iter().collect()).or_default();
+                side.push(name);
+                reasons.extend(unreachable.iter().map(|link| link.reason.as_str()));
+            }
+        }
+        let links = sides.iter().filter_map(|(missed, (side, reasons))| {
+            let is_mutual = sides.get(side).is_some_and(|(others, _)| others == missed);
+            let [side, missed] = [side, missed].map(|names| names.join(", "));
+            let why = Vec::from_iter(reasons.iter().copied()).join("; ");
+            match is_mutual {
+                true => (side < missed).then(|| format!("{side}: cut off from {missed}, both ways: {why}")),
+                false => Some(format!("{side}: can't reach {missed}: {why}")),
+            }
+        });
+        links.chain(self.grouped(|checked| checked.error.iter().cloned().collect())).collect()
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {

@@ -43,7 +43,7 @@ impl Health {
     /// Evaluates a status and its active checks.
     pub fn evaluate(status: &ClusterStatus, checkup: &Checkup) -> Self {
         let mut found = Vec::new();
-        for check in [last_copy, foreign, stall, database, outdated] {
+        for check in [last_copy, next_step, foreign, stall, database, outdated] {
             found.extend(Role::GROUPS.into_iter().filter_map(|role| check(status, checkup, role)));
         }
         found.extend([Role::Seller, Role::Buyer].into_iter().filter_map(|role| tier(status, checkup, role)));
@@ -101,7 +101,7 @@ pub fn lost_quorum(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Opt
         let (more, names) = (needed - up, names(&down));
         let remedy = match more <= down.len() {
             true => format!("{verb} at least {more} of {names}"),
-            false => "start the stray nodes on their former data or, if that is lost, run `agora recover NODE --into DIR` on a node that is not stray".into(),
+            false => "too many of its nodes are stray".into(),
         };
         format!(
             "{}: quorum lost, {up} of {all} nodes are up and it needs {needed}; {remedy}",
@@ -155,6 +155,13 @@ fn last_copy(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, 
     (!deleted.is_empty()).then(|| (level, format!("{}: directories were deleted; {remedy}", tier_name(role))))
 }
 
+/// A store whose disks have failed in a way that needs an operator.
+fn next_step(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level, String)> {
+    let level =
+        if status.of_role(role).any(|node| node.ready) { Level::Degraded } else { Level::Unavailable };
+    checkup.copies.next_step(status, role).map(|step| (level, step))
+}
+
 /// A store of which only stray nodes answer. Their alarms give the remedy, since it depends on whether the shop's own
 /// group runs elsewhere.
 fn foreign(status: &ClusterStatus, _: &Checkup, role: Role) -> Option<(Level, String)> {
@@ -176,7 +183,8 @@ fn stall(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level
     // `lost_quorum` takes the voters that could not be asked for live ones.
     let is_unexplained = (unknown > 0 || unprobed_voters(status, role).is_empty())
         && !too_few_answer(status, role)
-        && !status.awaits_operator(role);
+        && !status.awaits_operator(role)
+        && next_step(status, checkup, role).is_none();
     (is_stalled && is_unexplained && lost_quorum(status, checkup, role).is_none()).then(|| {
         (Level::Unavailable, format!("{}: commits nothing, although a quorum answers", tier_name(role)))
     })
@@ -233,7 +241,7 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
     (!unhealthy.is_empty()).then_some((level, problem))
 }
 
-fn names(processes: &[&ProcessStatus]) -> String {
+pub(crate) fn names(processes: &[&ProcessStatus]) -> String {
     processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 

@@ -11,6 +11,7 @@
 mod alias;
 mod checkup;
 mod cluster_file;
+mod copies;
 mod data_directory;
 mod discovery;
 mod error;
@@ -30,6 +31,7 @@ mod verify;
 pub use alias::Alias;
 pub use checkup::Checkup;
 pub use cluster_file::{NewNode, new_node, with_recorded_changes, write_file};
+pub use copies::{Copies, Copy};
 pub use data_directory::set_aside;
 pub use discovery::{discover, follow_moves, list_members};
 pub use error::{ClusterError, Taken};

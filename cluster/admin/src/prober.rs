@@ -211,6 +211,13 @@ impl Prober {
         }
     }
 
+    /// The copies that a node reports. None if it does not answer.
+    pub(crate) async fn copies(&self, role: Role, address: &HostPort) -> Vec<agora_proto::repair::DataCopy> {
+        let Ok(channel) = self.channel(role, address) else { return Vec::new() };
+        let reply = call(PROBE_TIMEOUT, AlarmsClient::new(channel).copies(ListRequest::default())).await;
+        reply.ok().and_then(Result::ok).unwrap_or_default().copies
+    }
+
     /// A node's alarms as it sends them, with the progress of a snapshot and its recent repairs.
     pub async fn condition(&self, role: Role, address: &HostPort) -> Option<ListReply> {
         let mut client = AlarmsClient::new(self.channel(role, address).ok()?);

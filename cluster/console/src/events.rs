@@ -88,9 +88,12 @@ impl Announcer {
     /// A small repair fits between two probes. The node's count of repairs still shows it, and its steps have one order.
     fn repair(&mut self, process: &Process) -> Option<Vec<(Tone, String)>> {
         let (Process { name, state, reason, .. }, count) = (process, process.repairs?);
-        let (told, known) = self.repairs.entry(name.clone()).or_insert((State::Up, count));
+        let finished = count.saturating_sub(u32::from(*state == State::Repairing));
+        let (told, known) = self.repairs.entry(name.clone()).or_insert((State::Up, finished));
         let steps = match (*told, state) {
             (_, State::Damaged | State::Queued) if told != state => 0..1,
+            // It was killed before it had noted the end of its repair.
+            (State::Up, State::Repairing) if count <= *known => return None,
             (State::Up, State::Repairing) => 0..2,
             (State::Damaged | State::Queued, State::Repairing) => 1..2,
             (State::Repairing, State::Up) => 2..3,

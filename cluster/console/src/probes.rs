@@ -131,7 +131,8 @@ impl Probe {
         let Some(done) = task.now_or_never() else { return };
         let (response, eras, members, condition) =
             done.unwrap_or_else(|error| (Err(error.to_string()), Vec::new(), None, None));
-        if condition.is_some() || response.is_err() {
+        // A node that begins its repair fails one probe, and keeps its alarm until then.
+        if condition.is_some() || response.is_err() && self.failures > 0 {
             (self.alarms, self.repairs) = condition.unwrap_or_default();
         }
         if members.is_some() || response.is_err() {
@@ -159,12 +160,12 @@ impl Probe {
             _ if self.is_isolated => State::Isolated,
             _ if self.is_starting => State::Starting,
             // The launcher reports local faults, so one failure means a busy or an exiting process.
-            (Some(_), _) if self.failures == 1 => State::Slow,
-            (_, Some(Err(_))) => State::Unreachable,
+            (_, Some(Err(_))) if self.life.is_none() || self.failures != 1 => State::Unreachable,
             (_, None) => State::Slow,
             _ if alarm(Kind::Damaged).is_some_and(|alarm| alarm.automatic) => State::Queued,
             _ if alarm(Kind::Damaged).is_some() => State::Damaged,
             _ if alarm(Kind::Repairing).is_some() => State::Repairing,
+            (_, Some(Err(_))) => State::Slow,
             _ if self.unready_since.is_some() => State::Waiting,
             (None, _) if is_slow => State::Slow,
             _ => State::Up,

@@ -332,6 +332,7 @@ mod tests {
         assert_eq!(story(&[before, queued, after]), ["", "stopped", "got repaired"]);
         assert_eq!(story(&[before, after, after]), ["", "stopped got repaired", ""]);
         assert_eq!(story(&[repairing, after]), ["stopped got", "repaired"]);
+        assert_eq!(story(&[after, repairing, after]), [""; 3], "a restart is no second repair");
     }
 
     #[test]

@@ -27,7 +27,8 @@ const HISTORY_MAX = 300;
 
 const token = new URLSearchParams(location.search).get("token") ?? "";
 const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
-export const RECONNECTING = "Reconnecting… If agora was started anew, open the URL that it printed, with its token.";
+export const RECONNECTING =
+  "Reconnecting… If agora was started anew, open the URL that it printed, with its token.";
 const NO_RESPONSE = "the console does not respond";
 
 /**

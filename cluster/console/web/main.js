@@ -59,12 +59,18 @@ function setHealth(level, text) {
 function renderHeader(view, { processes, outages, alarms }) {
   const up = processes.filter(({ state }) => state === "up" || state === "slow");
   const share = `${up.length} of ${processes.length} up`;
+  const isSlow = (/** @type {Topology["processes"][number]} */ { state }) => state === "slow";
   if (outages.length) setHealth("unavailable", `✕ Unavailable · ${share}`);
   else if (up.length < processes.length || alarms.length)
     setHealth("degraded", `▲ Degraded, but serving · ${share}`);
-  else if (up.every(({ state }) => state === "slow")) setHealth("degraded", "◔ Waiting for responses");
+  // A launched process is slow only once it has failed a probe, as it does when its repair begins.
+  else if (up.every(isSlow) || up.some((it) => isSlow(it) && it.pid))
+    setHealth("degraded", "◔ Waiting for responses");
   else setHealth("healthy", `✓ Healthy · ${share}`);
-  fill(byId("hint"), `Cluster ${view.cluster} · ${mayAct(view) ? "Click a process to break it" : "Read-only"}`);
+  fill(
+    byId("hint"),
+    `Cluster ${view.cluster} · ${mayAct(view) ? "Click a process to break it" : "Read-only"}`,
+  );
   byId("messages-link").hidden = !mayAct(view);
   byId("messages-link").setAttribute("href", `messages${location.search}`);
   for (const role of ["buyer", "seller"]) {

@@ -23,6 +23,27 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, database: product}
             exp_annotations: {summary: "No majority is ready. `agora status` says what to restart."}
+  # Two releases in one job. The first loses two of its three pods.
+  - interval: 1m
+    input_series:
+      - {series: 'agora_ready{app_kubernetes_io_instance="one",instance="a"}', values: '1x61'}
+      - {series: 'agora_ready{app_kubernetes_io_instance="one",instance="b"}', values: '1x30 stale'}
+      - {series: 'agora_ready{app_kubernetes_io_instance="one",instance="c"}', values: '1x30 stale'}
+      - {series: 'agora_voters{app_kubernetes_io_instance="one"}', values: '3x61'}
+      - {series: 'agora_ready{app_kubernetes_io_instance="two",instance="d"}', values: '1x61'}
+      - {series: 'agora_voters{app_kubernetes_io_instance="two"}', values: '1x61'}
+    alert_rule_test:
+      - {alertname: AgoraMemberMissing, eval_time: 30m}
+      - alertname: AgoraMemberMissing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, app_kubernetes_io_instance: one}
+            exp_annotations: {summary: "A voter does not run. `agora status` names it."}
+      - alertname: AgoraQuorumLost
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, app_kubernetes_io_instance: one}
+            exp_annotations: {summary: "No majority is ready. `agora status` says what to restart."}
   - interval: 1m
     input_series:
       - {series: 'agora_ready', values: '1x30 0x30'}

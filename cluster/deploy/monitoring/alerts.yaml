@@ -1,4 +1,5 @@
-# Give each cluster one Prometheus job with "agora" in its name.
+# Give each cluster one Prometheus job with "agora" in its name. In Kubernetes, releases may share a job that copies the
+# pods' labels and namespace.
 groups:
   - name: agora
     rules:
@@ -10,11 +11,19 @@ groups:
       - alert: AgoraQuorumLost
         # With all nodes down, the series are absent.
         expr: >-
-          sum by (job, database) (agora_ready) <= max by (job, database) (agora_voters) / 2
-          or (max by (job, database) (max_over_time(agora_voters[1d])) unless on (job, database) agora_ready)
+          sum by (job, namespace, app_kubernetes_io_instance, database) (agora_ready) <= max by (job, namespace, app_kubernetes_io_instance, database) (agora_voters) / 2
+          or (max by (job, namespace, app_kubernetes_io_instance, database) (max_over_time(agora_voters[1d])) unless on (job, namespace, app_kubernetes_io_instance, database) agora_ready)
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No majority is ready. `agora status` says what to restart."}
+      - alert: AgoraMemberMissing
+        # Prometheus has no target for a pod that is pending.
+        expr: >-
+          count by (job, namespace, app_kubernetes_io_instance, database) (agora_ready)
+          < max by (job, namespace, app_kubernetes_io_instance, database) (agora_voters)
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A voter does not run. `agora status` names it."}
       - alert: AgoraNodeNotReady
         expr: agora_ready == 0
         for: 10m
@@ -55,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The node could not rejoin after a long absence. Free disk space."}
       - alert: AgoraPaymentsRefused
-        expr: max by (job) (agora_financial_accepts_payments) == 0
+        expr: max by (job, namespace, app_kubernetes_io_instance) (agora_financial_accepts_payments) == 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No member of the ledger takes payments. `agora health` says why."}
@@ -80,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "`agora status` gives the reason for the last one."}
       - alert: AgoraReplicaLagging
-        expr: agora_applied_position < on (job, database) group_left max by (job, database) (agora_committed_position offset 1m)
+        expr: agora_applied_position < on (job, namespace, app_kubernetes_io_instance, database) group_left max by (job, namespace, app_kubernetes_io_instance, database) (agora_committed_position offset 1m)
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The node is more than a minute behind its group."}
@@ -110,17 +119,17 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Free disk space, or raise `admission.dedup_mebibytes`, before callers get 429."}
       - alert: AgoraPurchasesStuck
-        expr: min by (job) (agora_purchases_unfinished) > 500
+        expr: min by (job, namespace, app_kubernetes_io_instance) (agora_purchases_unfinished) > 500
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Unfinished purchases pile up. Check the financial service."}
       - alert: AgoraRefundsStuck
-        expr: min by (job) (agora_refunds_unfinished) > 0
+        expr: min by (job, namespace, app_kubernetes_io_instance) (agora_refunds_unfinished) > 0
         for: 20m
         labels: {severity: warning}
         annotations: {summary: "Refunds stay unpaid. Check the financial service, and run `agora audit`."}
       - alert: AgoraServerErrors
-        expr: sum by (job) (rate(agora_frontend_requests_total{status=~"5.."}[5m])) / sum by (job) (rate(agora_frontend_requests_total[5m])) > 0.05
+        expr: sum by (job, namespace, app_kubernetes_io_instance) (rate(agora_frontend_requests_total{status=~"5.."}[5m])) / sum by (job, namespace, app_kubernetes_io_instance) (rate(agora_frontend_requests_total[5m])) > 0.05
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "More than 5% of requests fail."}
@@ -135,7 +144,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "New TLS files were rejected; the log says why."}
       - alert: AgoraBackupOverdue
-        expr: time() - max by (job) (agora_last_backup_timestamp_seconds) > 26 * 3600
+        expr: time() - max by (job, namespace, app_kubernetes_io_instance) (agora_last_backup_timestamp_seconds) > 26 * 3600
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "No backup has finished in the last 26 hours."}

@@ -6,7 +6,7 @@ use agora_admin::{Checksums, ClusterStatus, Condition, ProcessStatus};
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
-use crate::process::{Life, Place, Process, Spec, Wanted};
+use crate::process::{Exit, Life, Place, Process, Spec, Wanted};
 
 impl Cluster {
     /// Probes all processes.
@@ -50,7 +50,13 @@ impl Cluster {
         });
         match life {
             Life::Down { how, wanted } if moved_to.is_none() => {
-                status.not_ready_because = Some(format!("exited: {how}"));
+                // A server that fails says why in its last line.
+                let tail = (wanted == Wanted::No && how == Exit::Code(1))
+                    .then(|| process.log_tail())
+                    .unwrap_or_default();
+                let cause =
+                    tail.lines().last().map(|line| format!(", after: {}", line.trim())).unwrap_or_default();
+                status.not_ready_because = Some(format!("exited: {how}{cause}"));
                 status.died = (wanted == Wanted::No).then(|| how.to_string());
             }
             Life::Paused { .. } => status.not_ready_because = Some("paused".into()),

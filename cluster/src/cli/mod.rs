@@ -4,6 +4,7 @@ mod account;
 mod backup;
 mod books;
 mod cert;
+mod choose_copy;
 mod console;
 mod demo;
 mod demo_web;

@@ -1,26 +1,27 @@
-//! `recover`: bootstraps a new group from the data of one surviving node.
+//! `recover`: bootstraps a new group from the latest copy of a store's data.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agora_admin::{out, with_recorded_changes};
+use agora_admin::{out, tier_name, with_recorded_changes};
 use agora_runtime::{ClusterConfig, Role};
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 use clap::error::ErrorKind;
 
+use crate::cli::choose_copy::Reach;
 use crate::cli::target::{DEFAULT_DATA, SourceArgs};
 use crate::cli::{progress, recover_store};
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The surviving node, like `product-3`, which must be stopped; or a store: `customer`, `product` or `financial`.
+    /// A store: `customer`, `product` or `financial`. Or one of its nodes, like `product-3`, to choose the copy yourself.
     name: String,
     /// Where the new data directories go, one for each node of the group.
     #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
-    /// Go on with the running database, although it is empty or an old copy. What it lacks is lost for good.
-    #[arg(long, conflicts_with = "into")]
+    /// Pass over a later copy. Without --into, go on with the running store, although it is empty or an old copy.
+    #[arg(long)]
     accept_loss: bool,
     /// The cluster file [default: the one in the data directory]
     #[arg(long, value_name = "FILE")]
@@ -34,9 +35,11 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let Some(into) = &args.into else {
         let source = SourceArgs::new(args.data, args.config);
         let message = match Role::GROUPS.into_iter().find(|role| role.to_string() == args.name) {
-            Some(Role::Financial) => return recover_store::rebuild_ledger(&source).await,
+            Some(Role::Financial) => return recover_store::rebuild_ledger(&source, args.accept_loss).await,
             Some(role) if args.accept_loss => return recover_store::accept_loss(&source, role).await,
-            Some(_) => "--accept-loss is required: what this database lacks will be lost for good\n",
+            Some(_) => {
+                "give --into <DIR> to recover the latest copy, or --accept-loss to go on with the running database without what it lacks\n"
+            }
             None => "--into <DIR> is required to recover from a node\n",
         };
         clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit();
@@ -44,15 +47,31 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let (file, home) = cluster_file(&args)?;
     // The printed commands may be run from another directory.
     let into = std::path::absolute(into)?;
-    let recovering = agora_db_node::recover(&file, &args.name, &into);
-    let message = || format!("recovering: {}", progress::written(&into.join(".unfinished")));
-    let recovered = progress::show(message, recovering).await?;
+    // A ledger's first member has the name of its store.
+    let store = Role::GROUPS.into_iter().find(|role| role.to_string() == args.name);
+    let role = store.or_else(|| Role::GROUPS.into_iter().find(|role| file.find(*role, &args.name).is_ok()));
+    let role =
+        role.with_context(|| format!("the cluster file has no store or database node \"{}\"", args.name))?;
+    let is_node = store.is_none() || args.accept_loss && file.find(role, &args.name).is_ok();
+    let node = is_node.then(|| file.data_of(&args.name));
+    if let Some(missing) = node.as_ref().filter(|directory| !directory.is_dir()) {
+        bail!("{} does not exist", missing.display());
+    }
+    let scratch = into.join(agora_db_node::UNFINISHED);
+    let reach =
+        progress::show(|| "reading the copies".into(), Reach::survey(&file, &home, role, &scratch)).await;
+    reach.print();
+    let chosen = reach.choose(node.as_deref(), args.accept_loss);
+    let source = chosen.with_context(|| format!("can't recover the {}", tier_name(role)))?.data.path;
+    let recovering = agora_db_node::recover(&file, role, source.as_ref(), &into);
+    let recovered =
+        progress::show(|| format!("recovering: {}", progress::written(&scratch)), recovering).await?;
     let names: Vec<&str> = recovered.directories.iter().map(|(name, _)| name.as_str()).collect();
     out::line(&format!(
-        "Recovered the {} database from {} (log position {}) into {} for {}.\n\n\
+        "\nRecovered the {} database from {} (log position {}) into {} for {}.\n\n\
          Stop all its nodes, then replace each node's directory on its machine:",
         recovered.database,
-        file.data_of(&args.name).display(),
+        source,
         recovered.upto,
         into.display(),
         names.join(", "),

@@ -11,6 +11,7 @@ use agora_runtime::Role;
 use anyhow::Context;
 use tokio::runtime::Handle;
 
+use crate::cli::choose_copy::Reach;
 use crate::cli::progress;
 use crate::cli::target::{SourceArgs, with_archive};
 
@@ -31,9 +32,17 @@ pub async fn accept_loss(source: &SourceArgs, role: Role) -> anyhow::Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn rebuild_ledger(source: &SourceArgs) -> anyhow::Result<ExitCode> {
+pub async fn rebuild_ledger(source: &SourceArgs, accepts_loss: bool) -> anyhow::Result<ExitCode> {
     let (file, refused) = (source.cluster_file().await?, "can't rebuild the ledger");
     let takeover = Takeover::find(&file, Role::Financial, source.timeout).await.context(refused)?;
+    if !accepts_loss {
+        let scratch = tempfile::Builder::new()
+            .prefix("agora-copy-")
+            .tempdir()
+            .context("can't create a temporary directory")?;
+        let reach = Reach::survey(&file, &file.data, Role::Financial, &scratch.path().join("copy")).await;
+        reach.refuse_loss().context(refused)?;
+    }
     takeover.prepare().await.context(refused)?;
     let rebuilt = async {
         let members = file.financial.members.iter().map(|it| (it.name.clone(), it.address.clone())).collect();

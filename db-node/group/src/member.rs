@@ -69,7 +69,7 @@ impl Replication {
         }
     }
 
-    /// The same from a survivor's data. Returns the new group's initial position.
+    /// The same from a survivor's data. Returns the position of that data.
     #[inline(never)]
     pub fn recover<'a>(
         self,
@@ -77,7 +77,7 @@ impl Replication {
         survivor: &'a Directory,
         members: &'a Peers,
         directories: &'a [Directory],
-    ) -> BoxFuture<'a, Result<u64, RecoveryError>> {
+    ) -> BoxFuture<'a, Result<agora_proto::repair::Position, RecoveryError>> {
         match self {
             Replication::Broadcast(_) => {
                 Box::pin(async move { sequencer::recover(kind, survivor, &ids(members), directories) })

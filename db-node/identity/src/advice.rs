@@ -84,14 +84,14 @@ impl fmt::Display for Advice {
         };
         let is = if matches!(cause, Cause::Tie(_)) { "may not be" } else { "is not" };
         write!(f, "its group {is} the shop's {store}: {why}. ")?;
-        let bring_back = "Check that its cluster file is current. Move its directories aside and start the group on the \
-             shop's own, or `agora restore` a backup of the whole shop";
+        let bring_back = "Check that its cluster file is current, and take the step that `agora health` gives. If that has \
+             none, move its directories aside and start the group on the shop's own, or `agora restore` a backup of the whole shop";
         match remedy {
             Remedy::Rejoin(address) => write!(
                 f,
                 "The shop's own group answers at {address}. Stop this node and, if it is still a member, move its \
                  directory aside and start it with the current cluster file, on its former directory if you have that. \
-                 If most of that group's directories are lost, run `agora recover NODE --into DIR` on that member"
+                 If most of that group's directories are lost, run `agora recover {name} --into DIR` on that machine"
             ),
             Remedy::Ask(third) => write!(
                 f,

@@ -170,6 +170,14 @@ pub fn advance(own: &Report, gossip: &Gossip) -> Option<Change> {
     Some(Change::Advance(store, cluster_id, record))
 }
 
+/// Whether the partner's quorum has a record that names this group, or there is no partner to ask.
+pub fn is_confirmed(own: &Report, gossip: &Gossip) -> bool {
+    let partner = own.group.store.partner();
+    let names_it = |it: &Report| it.record.as_ref().is_some_and(|record| record.names(&own.group));
+    gossip.listed(partner) == 0
+        || gossip.quorums().any(|it| it.group.store == partner && it.confirms(own) && names_it(it))
+}
+
 /// Whether another group has a better claim to this node than its own. `callers` counts the nodes that have called it
 /// as their member, that serve with a quorum, and whose member ids its own group lacks.
 ///

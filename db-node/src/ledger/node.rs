@@ -40,6 +40,7 @@ pub fn start_ledger<'a>(
             member::members(Kind::Financial, &run.config),
         );
         alone.retain(|id, _| *id == me);
+        data::check_owner(&path, me)?;
         let history = run.config.history;
         let open = move || {
             Repair::undo_interrupted(&path)?;

@@ -16,7 +16,7 @@ use tonic::Code;
 
 use super::peers::{Peer, TIMEOUT};
 use super::supervisor::Grant;
-use super::{REPAIRS_MAX, Repairer};
+use super::{ASK_HEALTH, REPAIRS_MAX, Repairer};
 
 /// The time between rounds doubles from the first of these to the second.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -37,14 +37,14 @@ impl Repairer {
     /// The remedy for damage that has just been found.
     pub(super) fn first_remedy(&self) -> Remedy {
         match self.own_obstacle() {
-            _ if !self.run.may_repair() || self.is_alone() => Remedy::Manual(self.manual_remedy()),
+            _ if !self.run.may_repair() || self.is_alone() => Remedy::Manual(ASK_HEALTH.into()),
             Some(why) => self.refused(&why),
             None => Remedy::Automatic("It will repair itself once its group grants that".into()),
         }
     }
 
     fn refused(&self, why: &str) -> Remedy {
-        Remedy::Manual(format!("It does not repair itself, because {why}. {}", self.manual_remedy()))
+        Remedy::Manual(format!("It does not repair itself, because {why}. {ASK_HEALTH}"))
     }
 
     /// Ends the run once it has the grant.
@@ -114,18 +114,12 @@ impl Repairer {
                 Outcome::Refused("the other nodes in its cluster file are no majority of the voters".into())
             }
             None => {
-                let is_any_silent = refusals.contains_key(&None);
                 let reasons = refusals.into_iter().map(|(why, mut names)| {
                     names.sort_unstable();
                     format!("{}: {}", names.join(", "), why.as_deref().unwrap_or("no answer"))
                 });
                 let reasons = Vec::from_iter(reasons).join("; ");
-                let first = if is_any_silent {
-                    ". First start the nodes that are down, which may be enough"
-                } else {
-                    ""
-                };
-                Outcome::Refused(format!("no majority of its group backs that yet ({reasons}){first}"))
+                Outcome::Refused(format!("no majority of its group backs that yet ({reasons})"))
             }
         }
     }

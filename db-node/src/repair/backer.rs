@@ -1,37 +1,37 @@
 //! The `Repairs` service. A node vouches only for itself: the log counts the backings, and decides.
 
-use agora_group::{GroupHandle, needed_bytes};
+use std::sync::Arc;
+
+use agora_group::needed_bytes;
+use agora_identity::copies::supersedes;
 use agora_machine::{REPAIRS, repair_command};
+use agora_net::HostPort;
+use agora_proto::alarm::alarms_client::AlarmsClient;
+use agora_proto::alarm::{Kind as AlarmKind, ListRequest};
 use agora_proto::repair::repairs_server::{Repairs, RepairsServer};
 use agora_proto::repair::{Backing, Request, State, entry};
 use agora_storage::check_room;
 use prost::Message;
+use tokio::time::timeout;
 use tonic::{Response, Status};
 
+use super::Repairer;
+use super::peers::TIMEOUT;
 use crate::args::Kind;
-use crate::service::Service;
-use crate::shop::Guard;
+use crate::member;
 
 const REQUEST_BYTES_MAX: usize = 4096;
 
-pub(crate) struct Backer {
-    pub kind: Kind,
-    pub cluster: String,
-    /// The node's member id.
-    pub me: usize,
-    pub group: GroupHandle,
-    pub guard: Guard,
-    pub service: Service,
-}
-
-impl Backer {
-    pub(crate) fn server(self) -> RepairsServer<Backer> {
-        RepairsServer::new(self).max_decoding_message_size(REQUEST_BYTES_MAX)
+impl Repairer {
+    /// The service by which this node backs the repairs of others.
+    pub(crate) fn backer(self: &Arc<Self>) -> RepairsServer<Repairer> {
+        RepairsServer::from_arc(Arc::clone(self)).max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 
     /// Checks that this node is a sound and current voter, and the caller a member of its group. Returns the voters.
     async fn admit(&self, caller: &Request) -> Result<Vec<u64>, String> {
-        if (caller.cluster.as_str(), caller.database.as_str()) != (&self.cluster, self.kind.name()) {
+        if (caller.cluster.as_str(), caller.database.as_str()) != (&self.run.config.cluster, self.kind.name())
+        {
             return Err("of another cluster or database".into());
         }
         let unfit = || match self.group.alarms().against_commands_label() {
@@ -51,8 +51,6 @@ impl Backer {
         let mut namesakes = list.members.iter().filter(|it| it.name.is_empty() || it.name == caller.name);
         if ![0, list.group].contains(&caller.group) {
             Err("of another group".into())
-        } else if caller.group == 0 && self.group.system().is_some_and(|it| it.cluster.id_floor > 0) {
-            Err("restored or recovered, and the corrupt data may be from before that".into())
         } else if !namesakes.any(|it| it.seat as u64 == caller.member) {
             Err(format!("{} is no member", caller.name))
         } else if version < REPAIRS {
@@ -66,6 +64,37 @@ impl Backer {
             voters.sort_unstable();
             voters.dedup();
             Ok(voters)
+        }
+    }
+
+    /// Checks that the group does not need what the caller would set aside.
+    fn check_data(&self, caller: &Request) -> Result<(), String> {
+        let own = self.group.position();
+        match &caller.position {
+            Some(theirs) if !supersedes(&own, theirs) => {
+                Err(format!("lacking writes that {} has", caller.name))
+            }
+            None if caller.group == 0 && own.generation > 0 => {
+                Err("restored or recovered, and the corrupt data may be from before that".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the damaged node is the one that the group would catch up, and no old instance of a moved node.
+    async fn check_address(&self, caller: &Request) -> Result<(), String> {
+        let (id, list) = (caller.member as usize, self.group.members().members);
+        let recorded =
+            list.iter().rfind(|it| it.seat == id).and_then(|it| it.address.parse::<HostPort>().ok());
+        let listed = member::members(self.kind, &self.run.config).remove(&id).map(|(_, address)| address);
+        // As the protocols choose it.
+        let address =
+            if matches!(self.kind, Kind::Customer) { recorded.or(listed) } else { listed.or(recorded) };
+        let address = address.ok_or("without an address of it")?;
+        let mut client = AlarmsClient::new(self.dial(&address).ok_or("without an address of it")?);
+        match timeout(TIMEOUT / 2, client.list(ListRequest::default())).await {
+            Ok(Ok(list)) if list.get_ref().alarms.iter().any(|it| it.kind() == AlarmKind::Damaged) => Ok(()),
+            _ => Err(format!("calling {} at {address}, where no damaged node answers", caller.name)),
         }
     }
 
@@ -86,11 +115,13 @@ impl Backer {
 }
 
 #[tonic::async_trait]
-impl Repairs for Backer {
+impl Repairs for Repairer {
     async fn back(&self, request: tonic::Request<Request>) -> Result<Response<State>, Status> {
         let (caller, backer) = (request.get_ref(), self.me as u64);
         let backed = async {
             let voters = self.admit(caller).await?;
+            self.check_data(caller)?;
+            self.check_address(caller).await?;
             self.check_room(caller).await?;
             let backing = Backing { member: caller.member, round: caller.round, backer, voters };
             self.commit(entry::Body::Backing(backing)).await

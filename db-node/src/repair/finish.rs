@@ -1,21 +1,24 @@
-//! After its data was set aside, a node keeps its grant while it catches up, and then checks the result.
+//! After its data was set aside, a node keeps its grant while it catches up, checks the result, and a day
+//! later deletes the old data.
 
 use std::time::{Duration, Instant};
 
 use agora_group::Remedy;
+use agora_identity::copies::may_delete;
 use agora_machine::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::database::StatusRequest;
 use agora_proto::database::database_client::DatabaseClient;
-use agora_storage::{Repair, StorageError};
-use futures::TryFutureExt;
+use agora_proto::repair::Position;
+use agora_storage::{Repair, position_of};
 use futures::future::{join_all, join3};
 use tokio::time::{sleep, timeout};
 
 use super::peers::{Peer, TIMEOUT};
-use super::{Repairer, is_recent};
+use super::{ASK_HEALTH, Repairer, is_recent};
 
 const POLL: Duration = Duration::from_millis(20);
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// A grant outlasts one lost renewal.
 const RENEW_INTERVAL: Duration = Duration::from_secs(GRANT_LASTS.as_secs() / 4);
 /// The peers get about this long to start waiting for the position of a checksum.
@@ -29,25 +32,57 @@ impl Repairer {
     /// Does nothing unless the directory holds old data.
     pub(super) async fn finish(&self) {
         let repairs = self.repairs.clone();
-        let has_old_data = tokio::task::spawn_blocking(move || repairs.iter().any(Repair::has_old_data));
-        if !has_old_data.await.unwrap_or(false) {
-            return;
+        let look = move || {
+            repairs.iter().filter(|repair| !is_recent(repair)).for_each(Repair::forget);
+            Vec::from_iter(
+                repairs.into_iter().filter(Repair::has_old_data).map(|it| (position_of(&it.path), it)),
+            )
+        };
+        let mut old = tokio::task::spawn_blocking(look).await.unwrap_or_default();
+        // A member that has been ready on the new data has only restarted.
+        if !old.is_empty() && self.stored.as_ref().is_none_or(|position| position.member.is_none()) {
+            tokio::select! {
+                () = self.until_voter() => {}
+                () = self.keep_grant() => {}
+            }
+            self.until_equal().await;
+            tracing::info!("the repair is complete: the checksum equals the others'");
         }
-        tokio::select! {
-            () = self.until_voter() => {}
-            () = self.keep_grant() => {}
+        while !old.is_empty() {
+            // An operator may have removed it.
+            let exists = move || Vec::from_iter(old.into_iter().filter(|(_, repair)| repair.has_old_data()));
+            old = tokio::task::spawn_blocking(exists).await.unwrap_or_default();
+            let own = self.group.position();
+            let is_contained = |old: &Option<Position>| old.as_ref().is_some_and(|old| may_delete(old, &own));
+            let is_due =
+                |(old, repair): &mut (Option<Position>, Repair)| !is_recent(repair) && is_contained(old);
+            if self.guard.is_confirmed() && old.iter_mut().any(is_due) {
+                self.until_equal().await;
+                for (_, repair) in Vec::from_iter(old.extract_if(.., is_due)) {
+                    let delete = move || repair.delete_old_data().map(|()| repair.forget());
+                    match tokio::task::spawn_blocking(delete).await {
+                        Ok(Err(error)) => tracing::error!(%error, "the next start tries again"),
+                        _ => tracing::info!("deleted the data from before a repair"),
+                    }
+                }
+            }
+            let kept = old.iter().find(|(old, _)| self.guard.is_confirmed() && !is_contained(old));
+            *self.delay.lock() = kept.map(|(_, Repair { path, .. })| {
+                format!("it keeps {}, which may hold writes that its group lacks: delete that once you don't need it", path.display())
+            });
+            sleep(LOOK_INTERVAL).await;
         }
+    }
+
+    async fn until_equal(&self) {
         let mut retry = LEAD;
-        while let Err(why) = self.compare().and_then(|()| self.delete_old_data()).await {
+        while let Err(why) = self.compare().await {
             tracing::info!(why, "keeping the old data for now");
             *self.delay.lock() = Some(format!("it keeps the data from before its repair, because {why}"));
             sleep(retry).await;
             retry = RETRY_MAX.min(2 * retry);
         }
         *self.delay.lock() = None;
-        tracing::info!(
-            "the repair is complete: the checksum equals the others', and the old data is deleted"
-        );
     }
 
     async fn until_voter(&self) {
@@ -59,11 +94,7 @@ impl Repairer {
             }
             alarms.set_remedy(match advanced_at.elapsed() < GRANT_LASTS {
                 true => Remedy::Automatic("That needs no operator".into()),
-                false => Remedy::Manual(format!(
-                    "That makes no progress, so check the other members. If none is sound, stop the group and run \
-                     `agora recover {} --into DIR`, which also tries the data that it has set aside",
-                    self.name
-                )),
+                false => Remedy::Manual(format!("That makes no progress. {ASK_HEALTH}")),
             });
             // The protocol's words for an empty node would suggest that the group is gone.
             let is_joining = progress == (0, None) && began.elapsed() < TIMEOUT;
@@ -120,17 +151,6 @@ impl Repairer {
             None if 2 * (comparable.len() + 1) > self.group.members().members.len() => Ok(()),
             None => Err("too few of its peers have confirmed its checksum yet".into()),
         }
-    }
-
-    async fn delete_old_data(&self) -> Result<(), String> {
-        let repairs = self.repairs.clone();
-        let delete = move || {
-            repairs.iter().try_for_each(Repair::delete_old_data)?;
-            repairs.iter().filter(|repair| !is_recent(repair)).for_each(Repair::forget);
-            Ok::<_, StorageError>(())
-        };
-        let deleted = tokio::task::spawn_blocking(delete).await.map_err(|_| "it is stopping")?;
-        deleted.map_err(|error| format!("it {error}"))
     }
 }
 

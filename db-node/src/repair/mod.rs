@@ -2,12 +2,12 @@
 //!
 //! 1. `ask`: it asks its peers for the group's grant, and those that are sound back it in the log (`backer`).
 //! 2. `supervisor`: it ends its run, sets its data aside, and starts again empty.
-//! 3. `finish`: it catches up like any node with a new disk, and deletes the old data once its checksum is right.
+//! 3. `finish`: it catches up like any node with a new disk, and deletes the old data once the new is known to contain it.
 
+mod alarms;
 mod ask;
 mod backer;
 mod finish;
-mod group_id;
 mod peers;
 mod supervisor;
 
@@ -17,14 +17,13 @@ use std::time::Duration;
 use agora_group::{GroupHandle, spawn, wall_clock_ms};
 use agora_net::Dialer;
 use agora_proto::alarm::Kind as AlarmKind;
-use agora_proto::repair::repairs_server::RepairsServer;
-use agora_storage::Repair;
+use agora_proto::repair::Position;
+use agora_storage::{Repair, position_of};
 use futures::FutureExt;
-use futures::future::{join3, pending};
+use futures::future::{join, pending};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use self::backer::Backer;
 pub use self::supervisor::{Run, supervise};
 use crate::args::Kind;
 use crate::member;
@@ -34,6 +33,8 @@ use crate::shop::Guard;
 /// After this many repairs in a [`DAY`], the disk is taken to be failing.
 const REPAIRS_MAX: usize = 3;
 const DAY: Duration = Duration::from_secs(24 * 3600);
+/// It depends on what the other members hold, which only an operator's command sees.
+const ASK_HEALTH: &str = "`agora health` gives the next step";
 const EXPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A node's part in its own repair, during one run.
@@ -44,8 +45,9 @@ pub(crate) struct Repairer {
     me: usize,
     /// The repairs that its directory has a record of.
     repairs: Vec<Repair>,
-    /// The id in its directory when the run began, or 0.
-    stored_group_id: u64,
+    /// Of its directory when the run began.
+    stored: Option<Position>,
+    guard: Guard,
     group: GroupHandle,
     service: Service,
     dialer: Dialer,
@@ -61,41 +63,31 @@ impl Repairer {
         name: &str,
         run: Run,
         dialer: Dialer,
+        guard: Guard,
         group: GroupHandle,
         service: Service,
     ) -> anyhow::Result<Arc<Repairer>> {
         let (me, directory) = (member::id_of(kind, &run.config, name)?, run.config.data_of(name));
-        let read = move || Repair::all(&directory).map(|repairs| (repairs, group_id::read(&directory)));
-        let (repairs, stored_group_id) = tokio::task::spawn_blocking(read).await??;
+        let read = move || Repair::all(&directory).map(|repairs| (repairs, position_of(&directory)));
+        let (repairs, stored) = tokio::task::spawn_blocking(read).await??;
         let (name, stop, delay) = (name.to_owned(), run.stop.clone(), Mutex::default());
-        let repairer = Arc::new(Repairer {
-            kind,
-            name,
-            me,
-            repairs,
-            stored_group_id,
-            group,
-            service,
-            dialer,
-            run,
-            delay,
-        });
+        let repairer =
+            Arc::new(Repairer { kind, name, me, repairs, stored, guard, group, service, dialer, run, delay });
         repairer.group.alarms().set_remedy(repairer.first_remedy());
         let own = Arc::clone(&repairer);
         spawn(
-            stop.run_until_cancelled_owned(async move {
-                join3(own.repair(), own.export(), own.store_group_id()).await
-            })
-            .map(drop),
+            stop.run_until_cancelled_owned(async move { join(own.repair(), own.export()).await }).map(drop),
         );
         Ok(repairer)
     }
 
-    /// The service by which this node backs the repairs of others.
-    pub(crate) fn backer(&self, guard: Guard) -> RepairsServer<Backer> {
-        let (cluster, group, service) =
-            (self.run.config.cluster.clone(), self.group.clone(), self.service.clone());
-        Backer { kind: self.kind, cluster, me: self.me, group, guard, service }.server()
+    /// Of the data that it runs on, or has failed to load.
+    fn position(&self) -> Option<Position> {
+        let status = self.group.protocol_status();
+        status
+            .protocol
+            .map(|_| Position { index: status.last, ..self.group.position() })
+            .or(self.stored.clone())
     }
 
     async fn repair(&self) {
@@ -140,25 +132,6 @@ impl Repairer {
             0 => self.run.config.members(self.kind.role()).len() == 1,
             members => members == 1,
         }
-    }
-
-    /// The ways out that need a person, starting with the one that loses least.
-    fn manual_remedy(&self) -> String {
-        let name = &self.name;
-        let last_resort = match self.kind {
-            Kind::Financial => "start the ledger with no data, and run `agora recover financial`",
-            Kind::Customer | Kind::Product => "restore a backup",
-        };
-        let first = match self.is_alone() {
-            true => format!(
-                "It has no replica: check the disk, stop the node and run `agora recover {name} --into DIR`"
-            ),
-            false => format!(
-                "Check the disk, and run `agora replace-node {name}`. If the group has no majority or no sound \
-                 member left, stop it and run `agora recover NODE --into DIR` with a sound member, or else with each in turn"
-            ),
-        };
-        format!("{first}. If that can't read the data, {last_resort}")
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_net::Channel;
+use agora_net::{Channel, HostPort};
 use agora_proto::repair::Request;
 use agora_proto::repair::repairs_client::RepairsClient;
 use agora_runtime::ClusterConfig;
@@ -37,20 +37,32 @@ impl Repairer {
     /// With new connections, since an old one to a machine that has vanished would not fail.
     pub(super) fn peers(&self, config: &ClusterConfig) -> Vec<Peer> {
         let others = member::members(self.kind, config).into_iter().filter(|(id, _)| *id != self.me);
-        let peers = others.filter_map(|(id, (name, address))| {
-            let endpoint = address.endpoint().ok()?.connect_timeout(TIMEOUT);
-            let endpoint = endpoint.http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT);
-            Some(Peer { id: id as u64, name, channel: self.dialer.connect_lazy(&endpoint) })
-        });
-        peers.collect()
+        others
+            .filter_map(|(id, (name, address))| {
+                Some(Peer { id: id as u64, name, channel: self.dial(&address)? })
+            })
+            .collect()
+    }
+
+    pub(super) fn dial(&self, address: &HostPort) -> Option<Channel> {
+        let endpoint = address.endpoint().ok()?.connect_timeout(TIMEOUT);
+        Some(
+            self.dialer
+                .connect_lazy(&endpoint.http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT)),
+        )
     }
 
     /// Says who this node is, for a new round.
     pub(super) fn request(&self, config: &ClusterConfig) -> Request {
+        let position = self.position();
         Request {
             cluster: config.cluster.clone(),
             database: self.kind.name().into(),
-            group: Some(self.group.members().group).filter(|id| *id != 0).unwrap_or(self.stored_group_id),
+            group: Some(self.group.members().group)
+                .filter(|id| *id != 0)
+                .or(position.as_ref().map(|it| it.group))
+                .unwrap_or(0),
+            position,
             member: self.me as u64,
             name: self.name.clone(),
             round: rand::random(),

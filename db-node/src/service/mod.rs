@@ -5,7 +5,6 @@
 
 mod admin;
 mod admission;
-mod alarms;
 mod diagnostics;
 mod gate;
 mod meter;

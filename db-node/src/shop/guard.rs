@@ -28,6 +28,7 @@ struct Shared {
     first_judged: OnceLock<Instant>,
     /// A call for the shop has been turned away, so the group is not meant to run alone.
     is_needed: AtomicBool,
+    is_confirmed: AtomicBool,
 }
 
 impl Guard {
@@ -44,6 +45,7 @@ impl Guard {
             started: Instant::now(),
             first_judged: OnceLock::new(),
             is_needed: AtomicBool::new(false),
+            is_confirmed: AtomicBool::new(false),
         }))
     }
 
@@ -65,6 +67,15 @@ impl Guard {
             }
             what_callers_use(&std::mem::replace(old, new)) != what_callers_use(old)
         });
+    }
+
+    pub(super) fn set_confirmed(&self, is_confirmed: bool) {
+        self.0.is_confirmed.store(is_confirmed, Ordering::Relaxed);
+    }
+
+    /// Whether the other stores have said that this group is the shop's. Their silence is enough only for serving.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.0.is_confirmed.load(Ordering::Relaxed)
     }
 
     pub(super) fn is(&self, standing: agora_identity::Standing) -> bool {

@@ -133,6 +133,8 @@ impl Keeper {
             };
             self.announce(&own, &judgement).await;
             let is_settled = judgement.verdict == Verdict::Serving && judgement.change.is_none();
+            self.guard
+                .set_confirmed(judgement.verdict == Verdict::Serving && node::is_confirmed(&own, &gossip));
             let advance = node::advance(&own, &gossip).filter(|_| is_settled);
             let due = pace.due(&own, advance.as_ref());
             let change = judgement.change.or(advance.filter(|_| due <= Instant::now()));

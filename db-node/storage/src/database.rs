@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use crate::error::{StorageError, is_bad_sector, is_undecodable};
+use crate::error::{StorageError, again_if, is_bad_sector, is_undecodable};
 use crate::free_space::make_sure_of_room;
 use crate::names::SCRATCH;
 use crate::sync::{sync_all, sync_data};
@@ -132,9 +132,13 @@ impl Database {
 
     /// Runs a read, or opens a tree. Any writes that this causes run on sled's own threads, whose errors arrive without
     /// their OS code, so EIO here is a failed read.
-    pub(crate) fn with<T>(&self, act: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
+    pub(crate) fn with<T>(
+        &self,
+        mut act: impl FnMut(&sled::Db) -> sled::Result<T>,
+    ) -> Result<T, StorageError> {
         let sled = self.sled.read().unwrap_or_else(PoisonError::into_inner);
-        self.run(sled.as_ref(), act).map_err(StorageError::after_read)
+        let is_eio = |error: &sled::Error| matches!(error, sled::Error::Io(error) if is_bad_sector(error));
+        self.run(sled.as_ref(), |sled| again_if(is_eio, || act(sled))).map_err(StorageError::after_read)
     }
 
     fn run<T>(
@@ -315,7 +319,8 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// Reads all files of a database, and fails only for a bad sector. sled's recovery would take one for the end of its
 /// data, and drop the rest.
 fn check_readable(path: &Path, data_dir: &Path) -> Result<(), StorageError> {
-    let read = |file: PathBuf| io::copy(&mut File::open(path.join(file))?, &mut io::sink());
+    let read =
+        |file: PathBuf| io::copy(&mut uncached::Insistent(&File::open(path.join(file))?), &mut io::sink());
     let bad_sector =
         files(path).into_iter().flatten().filter_map(|file| read(file).err()).find(is_bad_sector);
     bad_sector.map(StorageError::reading(data_dir, "read the database")).map_or(Ok(()), Err)

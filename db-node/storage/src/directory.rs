@@ -108,6 +108,11 @@ impl Directory {
         Ok(Directory { disk, log, state, path })
     }
 
+    /// Whose directory this is, if it can tell. It only reads. Blocks.
+    pub fn owner_of(path: &Path) -> Option<Identity> {
+        identity_file::read(path).ok()?.map(|found| found.identity)
+    }
+
     /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
@@ -116,6 +121,11 @@ impl Directory {
     /// Distinguishes this directory from any that the node had before.
     pub fn disk(&self) -> DiskId {
         self.disk
+    }
+
+    /// Whether it holds data that a repair has set aside. Blocks.
+    pub fn has_old_data(&self) -> bool {
+        Repair::all(&self.path).map_or(true, |all| all.iter().any(Repair::has_old_data))
     }
 
     /// The log.

@@ -1,24 +1,24 @@
 //! Storage errors. Each names the data directory, and the remedy if an operator must act.
 //!
 //! [`StorageError::Damaged`] marks a directory for good, so only three things lead to it: a failed checksum, data that
-//! is missing or can't be decoded, and a sector that the disk can't read. Any other failure, such as a full disk or too
+//! is missing or can't be decoded, and a sector that the disk fails to read several times. Any other failure, such as a full disk or too
 //! many open files, says nothing about the data.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::errno::Errno;
 
 use crate::identity::{Identity, OLDEST_FORMAT};
 
-/// Appended to errors about an unusable directory. With an older copy a node would forget its votes, and
-/// acknowledged writes could be lost.
-pub const REMEDIES: &str = ". If that can't be repaired and the group has a healthy majority without this node, move its directory \
- aside and start it again (`agora replace-node` does both): it then joins as a new \
- member and catches up. Without such a majority, bootstrap the database from another node's data with \
- `agora recover`. If there is no other node, restore a backup; for the ledger, instead move its directory \
- aside, start it again and run `agora recover financial`. Do not restore an older copy of this directory: it lacks \
- the node's later votes and acknowledged writes";
+/// Appended to errors about an unusable directory.
+pub const REMEDIES: &str = ". If that can't be put right, run `agora replace-node` while the group serves, and else \
+ `agora recover STORE --into DIR`. Do not put back an older copy of this directory";
+
+/// A read that the disk fails is made this often before it counts as corruption.
+const READ_TRIES: u32 = 3;
+const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// A storage error.
 #[derive(Debug, thiserror::Error)]
@@ -52,9 +52,8 @@ pub enum StorageError {
     },
     /// It belongs to another node, database or cluster.
     #[error(
-        "data directory {} belongs to {found}, but this is {wanted}: start the node that it belongs to, or name another \
-         directory for this one",
-        directory.display()
+        "data directory {} belongs to {found}, but this is {wanted}: give each node its own directory{}",
+        directory.display(), REMEDIES
     )]
     Foreign {
         /// The data directory.
@@ -119,6 +118,25 @@ pub(crate) fn is_bad_sector(error: &std::io::Error) -> bool {
     error.raw_os_error() == Some(Errno::EIO as i32)
 }
 
+/// Makes a read, and repeats it after EIO, which a loose cable or a network disk may give only once.
+pub(crate) fn again<T>(read: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
+    again_if(is_bad_sector, read)
+}
+
+/// The same for the error of a library.
+pub(crate) fn again_if<T, E>(
+    is_eio: impl Fn(&E) -> bool,
+    mut read: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    for _ in 1..READ_TRIES {
+        match read() {
+            Err(error) if is_eio(&error) => std::thread::sleep(READ_PAUSE),
+            done => return done,
+        }
+    }
+    read()
+}
+
 /// Whether sled or fjall has failed to decode a file. The lack of an OS error code does not show that, because both
 /// drop the code when they wrap an error.
 pub(crate) fn is_undecodable(error: &std::io::Error) -> bool {
@@ -130,7 +148,10 @@ impl StorageError {
     /// already, or if the disk is full, which leaves the data intact.
     pub fn remedies(&self) -> &'static str {
         match self {
-            Self::NotADataDirectory { .. } | Self::Damaged { .. } | Self::Database { .. } => "",
+            Self::NotADataDirectory { .. }
+            | Self::Foreign { .. }
+            | Self::Damaged { .. }
+            | Self::Database { .. } => "",
             _ if self.is_full_disk() => "",
             _ => REMEDIES,
         }
@@ -165,7 +186,7 @@ impl StorageError {
         move |source| failed(source).after_read()
     }
 
-    /// Turns EIO into corruption. The caller must know that it came from a read, since a failed write harms no stored
+    /// Turns EIO into corruption. The caller must know that it came from a read that was [tried again](again), since a failed write harms no stored
     /// data.
     pub(crate) fn after_read(self) -> StorageError {
         match self {
@@ -246,6 +267,20 @@ mod tests {
         let eio = of_fjall(io::Error::from(Errno::EIO));
         assert_eq!(eio.damage(), None, "it may have been a write");
         assert!(eio.after_read().damage().is_some());
+    }
+
+    #[test]
+    fn only_eio_is_tried_again_and_not_for_ever() {
+        let tries = |code: Errno, failures| {
+            let mut tries = 0;
+            let read = again(|| {
+                tries += 1;
+                if tries > failures { Ok(()) } else { Err(code.into()) }
+            });
+            (read.is_ok(), tries)
+        };
+        assert_eq!([tries(Errno::EIO, 2), tries(Errno::EIO, 9)], [(true, 3), (false, 3)]);
+        assert_eq!(tries(Errno::EACCES, 1), (false, 1));
     }
 
     #[test]

@@ -3,11 +3,13 @@
 use std::io;
 use std::path::Path;
 
-use nix::sys::statvfs::statvfs;
+use nix::sys::statvfs::{FsFlags, statvfs};
 
 /// Reserved for essential writes, mainly the log. Capped at an eighth of the disk.
 const RESERVE_BYTES: u64 = 128 << 20;
 const RESERVE_PART: u64 = 8;
+/// The log grows by a mebibyte at a time.
+const FULL_BELOW_BYTES: u64 = 2 << 20;
 
 /// The free bytes and the size of a directory's file system.
 ///
@@ -17,6 +19,13 @@ pub fn disk_space(directory: &Path) -> io::Result<(u64, u64)> {
     let disk = statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
     Ok((bytes(disk.blocks_available()), bytes(disk.blocks())))
+}
+
+/// What keeps a node from writing to this directory, if its file system shows that.
+pub fn unwritable_because(directory: &Path) -> Option<&'static str> {
+    let disk = statvfs(directory).ok()?;
+    let is_full = disk_space(directory).is_ok_and(|(free, _)| free < FULL_BELOW_BYTES);
+    if disk.flags().contains(FsFlags::ST_RDONLY) { Some("read-only") } else { is_full.then_some("full") }
 }
 
 /// Checks that the directory's file system has `bytes` free, plus a reserve for the log.

@@ -8,7 +8,7 @@
 //!   unchanged parts.
 //! - `history-ID/`: the tables that outgrow RAM.
 //! - `damaged`, once corruption was found.
-//! - `group`, the id of the node's group, and `repairs/`, once the node has repaired itself.
+//! - `position`, by which it is compared with other copies, and `repairs/`, once the node has repaired itself.
 //!
 //! The caller chooses the WAL's [`Medium`]: sled about doubles the sync latency of plain files. Checkpoints avoid
 //! sled, which takes almost three times the space even for sorted input, and never returns it.
@@ -26,6 +26,7 @@
 //! dedicated thread.
 
 mod condition;
+mod copies;
 mod database;
 mod directory;
 mod error;
@@ -43,14 +44,14 @@ mod sync;
 mod sync_window;
 mod uncached;
 
+pub use copies::{copies_of, copy_data, position_of};
 pub use directory::Directory;
 pub use error::{REMEDIES, StorageError};
-pub use free_space::{check_room, disk_space, make_sure_of_room};
+pub use free_space::{check_room, disk_space, make_sure_of_room, unwritable_because};
 pub use history::{HistoryDb, HistoryReader, copy_histories};
 pub use identity::{DiskId, Identity};
 pub use large_file::LargeFile;
 pub use log::{Log, LogBatch, Medium};
-pub use names::GROUP_ID;
 pub use repairs::Repair;
 pub use state::{Block, Compaction, HISTORY_CACHE_BYTES, KeyValue, StagedState, StateStore};
 pub use sync::syncs;

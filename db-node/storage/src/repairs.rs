@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
 use crate::lock::DirectoryLock;
-use crate::names::{REPAIRS, is_data};
+use crate::names::{POSITION, REPAIRS, is_data};
 use crate::sync::sync_directory;
 
-const MOVING: &str = "moving";
+pub(crate) const MOVING: &str = "moving";
 
 /// A repair of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +91,11 @@ impl Repair {
     pub fn delete_old_data(&self) -> Result<(), StorageError> {
         let delete =
             |path: &PathBuf| if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-        let deleted = data(&self.path).and_then(|entries| entries.iter().try_for_each(delete));
+        let deleted = data(&self.path).and_then(|mut entries| {
+            // Without it, a deletion that was interrupted could not go on.
+            entries.sort_by_key(|path| path.ends_with(POSITION));
+            entries.iter().try_for_each(delete)
+        });
         deleted.map_err(StorageError::io(&self.path, "delete the old data"))?;
         sync_directory(&self.path)
     }
@@ -112,11 +116,11 @@ fn move_data(from: &Path, to: &Path) -> Result<(), StorageError> {
 }
 
 /// The node's own files in a directory.
-fn data(directory: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn data(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(entries(directory)?.into_iter().filter(|path| path.file_name().is_some_and(is_data)).collect())
 }
 
-fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
 }
 

@@ -95,7 +95,7 @@ fn log_bytes_max(inserts: u64, largest_value: usize) -> u64 {
 fn newest_segment(file: &File) -> Option<u64> {
     let number = |offset| {
         let mut header = [0; 20];
-        file.read_exact_at(&mut header, offset).ok()?;
+        crate::error::again(|| file.read_exact_at(&mut header, offset)).ok()?;
         let (checksum, offsets) = header.split_first_chunk()?;
         let start = u64::from_le_bytes(*offsets.first_chunk()?) ^ (u64::MAX >> 1);
         (!u32::from_le_bytes(*checksum) == crc32fast::hash(offsets)).then_some(start / SEGMENT_BYTES)

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use crate::error::again;
+
 const STEP_BYTES: u64 = 1 << 20;
 
 /// Called between the steps of long work. It may sleep to throttle the work, or return false to cancel it.
@@ -22,11 +24,20 @@ pub(crate) fn evict(file: &File) {
     let _ = file;
 }
 
+/// Tries each read [`again`].
+pub(crate) struct Insistent<'a>(pub &'a File);
+
+impl Read for Insistent<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        again(|| self.0.read(buffer))
+    }
+}
+
 /// Copies a whole file from the disk.
 pub(crate) fn copy(path: &Path, to: &mut dyn Write, pace: Pace<'_>) -> io::Result<()> {
     let file = File::open(path)?;
     evict(&file);
-    while io::copy(&mut (&file).take(STEP_BYTES), to)? > 0 {
+    while io::copy(&mut Insistent(&file).take(STEP_BYTES), to)? > 0 {
         step(pace)?;
     }
     Ok(())

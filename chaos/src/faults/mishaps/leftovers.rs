@@ -41,7 +41,8 @@ impl Operator<'_> {
                 self.begin(self.step.fault, &alone);
                 self.kill(&alone).await?;
                 for name in &alone {
-                    let recovered = agora_db_node::recover(&config, name, &other.data).await;
+                    let recovered =
+                        agora_db_node::recover(&config, self.role, &config.data_of(name), &other.data).await;
                     recovered.map_err(|error| self.failed(error))?;
                 }
                 self.start_on(other.data, &alone).await?;

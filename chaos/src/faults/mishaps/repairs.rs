@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agora_admin::Checksums;
 use agora_proto::alarm::Kind;
-use agora_storage::Repair;
+use agora_storage::{Repair, position_of};
 use tokio::time::{Instant, sleep};
 
 use super::files;
@@ -109,9 +109,11 @@ impl Operator<'_> {
         keep_their_data()
     }
 
-    /// The victims must take turns, and each must repair itself once, without a restart, and delete its old data.
+    /// The victims must take turns, and each must repair itself once, without a restart, and keep its old data.
     async fn expect_repaired(&self, victims: &[String]) -> Result<(), String> {
         let (began, mut first_pids) = (Instant::now(), None);
+        let position = |name: &str| position_of(&self.cluster.config().data_of(name));
+        let has_voted = |name: &String| position(name).is_some_and(|position| position.member.is_some());
         loop {
             // A probe is not atomic, so two alarms overlap for certain only if both repairs began before it.
             let repairs = Vec::from_iter(victims.iter().map(|name| self.repairs(name)));
@@ -124,7 +126,9 @@ impl Operator<'_> {
                 && nodes().filter(|it| it.has(Kind::Repairing)).count() > 1
             {
                 return Err(format!("{names} repair themselves at once"));
-            } else if repairs.iter().all(|all| matches!(&all[..], [only] if !only.has_old_data())) {
+            } else if repairs.iter().all(|all| matches!(&all[..], [only] if only.has_old_data()))
+                && victims.iter().all(has_voted)
+            {
                 return Ok(());
             } else if began.elapsed() >= self.injector.ready_within * victims.len() as u32 {
                 return Err(format!("{names} must each complete one repair, but began {repairs:?}"));

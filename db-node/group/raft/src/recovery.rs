@@ -7,6 +7,7 @@ use agora_group_replica::membership::Peers;
 use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
 use agora_machine::Timestamp;
 use agora_proto::raft::AppliedPosition;
+use agora_proto::repair::Position;
 use agora_storage::Directory;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use prost::Message;
@@ -17,7 +18,7 @@ use crate::state_machine::StateMachineStore;
 use crate::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
 use crate::{group_id, wire};
 
-/// Bootstraps a group from a survivor's data, and returns its initial log index. `directories` are empty, and
+/// Bootstraps a group from a survivor's data, and returns that data's position. `directories` are empty, and
 /// in member id order. Blocks.
 ///
 /// # Errors
@@ -27,11 +28,12 @@ pub async fn recover(
     survivor: &Directory,
     members: &Peers,
     directories: &[Directory],
-) -> Result<u64, RecoveryError> {
+) -> Result<Position, RecoveryError> {
     let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
     let first = directories.first().ok_or_else(nothing)?;
     let log = LogStore::open(survivor.log()).map_err(RecoveryError::Log)?;
     let replica = open_copy(kind, survivor, first)?;
+    let known = replica.clock().trail.position();
     let machine = StateMachineStore::new(replica.clone(), log.clone(), watch::channel(0).0);
     let mut machine = machine.map_err(RecoveryError::Log)?;
     let (applied, _) = machine.applied_state().await.map_err(log_failed)?;
@@ -49,7 +51,7 @@ pub async fn recover(
     let applied = wire::log_id(position.log_id.ok_or_else(nothing)?);
     let seed = Seed::recovered(replica, applied.index, Timestamp(position.time_ms))?;
     bootstrap_in_term(applied.leader_id.term, &seed, members, directories).await?;
-    Ok(seed.index)
+    Ok(Position { era: Some(applied.leader_id.term), index: seed.index, ..known })
 }
 
 /// Bootstraps a group from `seed`. `directories` are empty, and in member id order. Blocks.

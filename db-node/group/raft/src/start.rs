@@ -218,6 +218,8 @@ pub struct Loaded {
     pub scratch: PathBuf,
     /// With the directory's lineage, unless the disk is simulated.
     pub notes: Notes,
+    /// Whether a repair has set data aside.
+    pub has_old_data: bool,
 }
 
 async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartError> {
@@ -229,10 +231,21 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
         let log = directory.log();
         let rules = LogBatch { meta: vec![kind.rules_meta()], ..LogBatch::default() };
         log.write(rules).and_then(|()| log.sync()).map_err(|error| log_failed(error.to_string()))?;
-        let notes = Notes::new(Lineage::open(&log).map_err(|error| log_failed(error.to_string()))?);
+        let notes = Notes::new(
+            Lineage::open(&log).map_err(|error| log_failed(error.to_string()))?,
+            replica.clock().trail.clone(),
+        );
         let log = LogStore::open(log).map_err(log_failed)?;
         let scratch = directory.scratch().map_err(|error| state_failed(error.into()))?;
-        Ok(Loaded { disk: directory.disk().as_u128(), log, replica, scratch, path, notes })
+        Ok(Loaded {
+            disk: directory.disk().as_u128(),
+            log,
+            replica,
+            scratch,
+            path,
+            notes,
+            has_old_data: directory.has_old_data(),
+        })
     });
     loaded.await.map_err(|error| StartError::CutOff(error.to_string()))?
 }
@@ -289,7 +302,7 @@ async fn assemble(
     timing: Timing,
     calls_max: usize,
 ) -> Started {
-    let Loaded { path, disk, log, replica, scratch, notes } = loaded;
+    let Loaded { path, disk, log, replica, scratch, notes, has_old_data } = loaded;
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
     let (publish_applied, applied) = watch::channel(0);
     let mut machine =
@@ -298,7 +311,7 @@ async fn assemble(
     AnotherPlace::check(&path, machine.member_of_disk(me), member)?;
     let rules = replica.kind().rules;
     let background = Background { stop: CancellationToken::new(), tasks: TaskTracker::new() };
-    let (group, strangers) = (machine.group(), Arc::new(Strangers::to(&members)));
+    let (group, strangers) = (machine.group(), Arc::new(Strangers::to(&members, has_old_data)));
     let hooks = Box::new(SameGroup { own: machine.group(), strangers: Arc::clone(&strangers) });
     let protocol = replica.kind().raft_name;
     let handshake = Handshake { cluster: cluster.clone(), protocol, rules, me, hooks, notes };

@@ -14,10 +14,10 @@ pub(crate) struct Strangers {
 }
 
 impl Strangers {
-    pub(crate) fn to(file: &Peers) -> Strangers {
+    pub(crate) fn to(file: &Peers, has_old_data: bool) -> Strangers {
         Strangers {
             listed: file.keys().copied().collect(),
-            listens_until: Instant::now() + bootstrap_delay(file),
+            listens_until: Instant::now() + bootstrap_delay(file, has_old_data),
             has_admitted: false.into(),
         }
     }

@@ -262,6 +262,11 @@ impl GroupHandle {
         self.clock.clone()
     }
 
+    /// Which writes this node has applied.
+    pub fn position(&self) -> agora_proto::repair::Position {
+        self.clock.trail.position()
+    }
+
     pub fn is_stopped(&self) -> bool {
         self.commands.is_closed()
     }

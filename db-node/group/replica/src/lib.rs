@@ -35,4 +35,5 @@ pub mod status;
 #[cfg(test)]
 #[path = "../../tests/support/mod.rs"]
 mod support;
+pub mod trail;
 pub mod wal;

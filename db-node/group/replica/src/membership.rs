@@ -22,6 +22,8 @@ const NAME_BYTES_MAX: usize = 64;
 const REDIAL_ON_LOOPBACK: Duration = Duration::from_millis(400);
 /// Across machines, their attempt may also be waiting for one that was down.
 const REDIAL: Duration = Duration::from_secs(3);
+/// Small enough to add to any instant.
+const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 /// The error for calls to a removed node.
 pub const REMOVED: &str = "this node was removed from the group";
@@ -47,8 +49,11 @@ pub struct MemberOptions {
 }
 
 /// How long an empty node listens before it takes part in a bootstrap. Within that time the members of an existing
-/// group call it, and so reveal that its cluster file is stale.
-pub fn bootstrap_delay(file: &Peers) -> Duration {
+/// group call it, and so reveal that its cluster file is stale. One that has set data aside knows that there is a group.
+pub fn bootstrap_delay(file: &Peers, has_old_data: bool) -> Duration {
+    if has_old_data {
+        return NEVER;
+    }
     if file.values().all(|(_, address)| address.is_loopback()) { REDIAL_ON_LOOPBACK } else { REDIAL }
 }
 
@@ -212,11 +217,11 @@ fn belongs_to(member: &RaftMember) -> Changed {
     Changed::Refused(format!("member id {} belongs to {:?} at {}", member.seat, member.name, member.address))
 }
 
-/// The cluster file gives this node another member id than its data has, because its nodes were reordered.
+/// The cluster file gives this node another member id than its data has, because directories or nodes were reordered.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the data in {directory} belongs to member {was}, but the cluster file makes this node member {now}: \
-     nodes must stay in their original order in the file"
+     each node needs its own directory, and nodes must stay in their original order in the file"
 )]
 pub struct AnotherPlace {
     directory: String,

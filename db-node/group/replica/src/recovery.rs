@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_machine::{StateMachine, Summary, Timestamp, raise_id_floor};
+use agora_proto::repair::Position;
 use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 use bytes::Bytes;
 
@@ -42,6 +43,8 @@ pub struct Seed {
     pub time: Timestamp,
     /// The slot or log index of the state. Never 0, or a later member would replay the log onto an empty state.
     pub index: u64,
+    /// What a recovered group inherits, so that it can be compared with the copies that it replaces.
+    position: Option<Position>,
 }
 
 impl Seed {
@@ -49,7 +52,7 @@ impl Seed {
     pub fn new<M: StateMachine>(mut state: M) -> Seed {
         let time = state.log_time();
         state.apply(time, &id_floor_command(state.system()));
-        Seed { state: Arc::new(state), kind: MachineKind::of::<M>(), time, index: 1 }
+        Seed { state: Arc::new(state), kind: MachineKind::of::<M>(), time, index: 1, position: None }
     }
 
     /// From a replica that has applied all of a survivor's log.
@@ -57,7 +60,8 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor_command(system))], replica.position().unwrap_or_default())?;
-        Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1) })
+        let position = Some(Position { group: 0, member: None, ..replica.clock().trail.position() });
+        Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1), position })
     }
 
     /// The id floor of a group that replaces one with the floor `previous`.
@@ -68,6 +72,7 @@ impl Seed {
 
     pub fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), ReplicaError> {
         directory.log().write(LogBatch { meta: vec![self.kind.rules_meta()], ..LogBatch::default() })?;
+        self.position.iter().for_each(|position| directory.state().note_position(position));
         Replica::seed(self.kind, &directory.state(), &*self.state, position)
     }
 }
@@ -88,6 +93,7 @@ pub fn open_copy(kind: MachineKind, survivor: &Directory, to: &Directory) -> Res
     if survivor.state().position().is_some() {
         copy(&survivor.state(), &to.state())?;
     }
+    survivor.state().noted_position().inspect(|position| to.state().note_position(position));
     Ok(Replica::open(kind, to.state())?)
 }
 

@@ -14,7 +14,7 @@ use crate::peer::Links;
 use crate::retention::Retention;
 use crate::snapshot::{Progress, needed_bytes};
 
-const OLD_COPY: &str = "its data directory is an old copy, which lacks later votes and acknowledged writes, so it takes \
+const OLD_COPY: &str = "its data directory is an old copy, or lacks writes that a peer has acknowledged, so it takes \
      no part in its group";
 
 /// A node's view of its group. Positions are slots or log indexes.
@@ -187,8 +187,10 @@ impl Publisher {
     fn cause(&self, quorum: Quorum) -> Option<String> {
         match (quorum, self.links.refusal()) {
             (Quorum::NotMissing, _) | (Quorum::Unreachable, None) => None,
-            (_, Some(why)) => Some(format!("a peer refuses this node, whose data directory is {}: {why}", self.directory)),
-            (Quorum::Lost, None) => Some("too many voters have lost their disks for a majority: restore those disks, or run `agora recover`".into()),
+            (_, Some(why)) => {
+                Some(format!("a peer refuses this node, whose data directory is {}: {why}", self.directory))
+            }
+            (Quorum::Lost, None) => Some("too many voters have lost their disks for a majority".into()),
         }
     }
 }

@@ -4,13 +4,14 @@ use agora_broadcast::{Base, Config, DiskId, Durable, Entry, Epoch, Incarnation, 
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
 use agora_machine::Timestamp;
+use agora_proto::repair::Position;
 use agora_storage::{Directory, LogBatch};
 
 use crate::persist::{ACCEPTED, BASE, INCARNATION, PROMISED};
 use crate::start::{StartError, member_ids};
 use crate::{position, records, restore};
 
-/// Bootstraps a group from a survivor's data, and returns its initial slot. `members` are
+/// Bootstraps a group from a survivor's data, and returns that data's position. `members` are
 /// empty data directories, and `ids` their ascending member ids. Blocks.
 ///
 /// # Errors
@@ -20,7 +21,7 @@ pub fn recover(
     survivor: &Directory,
     ids: &[usize],
     members: &[Directory],
-) -> Result<u64, RecoveryError> {
+) -> Result<Position, RecoveryError> {
     let nothing = || RecoveryError::Nothing(survivor.path().to_owned());
     let first = members.first().ok_or_else(nothing)?;
     let (log, disk) = (survivor.log(), DiskId(survivor.disk().as_u128()));
@@ -35,6 +36,7 @@ pub fn recover(
         return Err(nothing());
     }
     let replica = open_copy(kind, survivor, first)?;
+    let known = replica.clock().trail.position();
     let (mut slot, mut time_ms) = (durable.base.slot, durable.base.time_ms);
     // After such a crash, the log may also diverge from the state.
     let disagrees = |entry: &Entry| {
@@ -51,7 +53,7 @@ pub fn recover(
     }
     let seed = Seed::recovered(replica, slot.max(durable.applied).0, Timestamp(time_ms))?;
     bootstrap(&seed, ids, members)?;
-    Ok(seed.index)
+    Ok(Position { era: Some(durable.accepted.counter), index: seed.index, ..known })
 }
 
 /// Bootstraps a group from `seed`. `members` are empty data directories, and `ids` their ascending member ids. Blocks.

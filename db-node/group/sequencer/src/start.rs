@@ -114,7 +114,10 @@ pub fn start(
         why => log_failed(why),
     })?;
     AnotherPlace::check(&path, restore::member_of_disk(&durable), own_id)?;
-    let notes = Notes::new(Lineage::open(&log).map_err(|error| log_failed(error.into()))?);
+    let notes = Notes::new(
+        Lineage::open(&log).map_err(|error| log_failed(error.into()))?,
+        replica.clock().trail.clone(),
+    );
     let stored_view = log.meta(STORED_VIEW);
     tracing::info!(
         incarnation = durable.incarnation.0,
@@ -167,7 +170,9 @@ pub fn start(
     #[cfg(feature = "breakable")]
     let config = Config { broken: broken_rule(), ..config };
     let mut member = Member::resizable(config, &ids, durable, clock.now());
-    member.defer_bootstrap(clock.now().monotonic + bootstrap_delay(&options.members));
+    member.defer_bootstrap(
+        clock.now().monotonic + bootstrap_delay(&options.members, options.directory.has_old_data()),
+    );
     let tracker = Tracker::new(view.clone(), stored_view, &member);
     let (queries, commands) = (Queries::new(queries), Commands::new(commands));
     let inputs = Inputs {

@@ -156,6 +156,7 @@ impl World {
                 replica,
                 scratch,
                 notes: Default::default(),
+                has_old_data: false,
             }
         };
         let loaded = executor::spawn_on(Some(at), load).await.unwrap();

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::segment::{Address, Contents, SEGMENT_BYTES, Segment};
-use crate::error::StorageError;
+use crate::error::{StorageError, again};
 use crate::large_file::LargeFile;
 use crate::sync::sync_data;
 use crate::uncached::{self, Pace};
@@ -47,7 +47,7 @@ impl FileSegment {
 
     pub(super) fn open(address: Address) -> Result<FileSegment, StorageError> {
         let failed = StorageError::reading(&address.data_dir, "read the log");
-        Self::new(address, &mut File::options()).map_err(failed)
+        again(|| Self::new(address.clone(), &mut File::options())).map_err(failed)
     }
 
     fn new(address: Address, options: &mut OpenOptions) -> io::Result<FileSegment> {
@@ -92,7 +92,7 @@ impl Segment for FileSegment {
     }
 
     fn contents(&self) -> Result<Contents, StorageError> {
-        let bytes = fs::read(self.address.path()).map_err(self.address.read_failed())?;
+        let bytes = again(|| fs::read(self.address.path())).map_err(self.address.read_failed())?;
         Ok(Contents { bytes, durable: 0 })
     }
 
@@ -144,7 +144,7 @@ impl Segment for FileSegment {
 
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, offset).map_err(|error| match error.kind() {
+        again(|| self.file.read_exact_at(&mut bytes, offset)).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
                 StorageError::corrupt(&self.address.data_dir, "its log is truncated")
             }

@@ -7,14 +7,20 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-pub(super) const NAME: &str = "high-water";
+use crate::error::again;
+use crate::names::HIGH_WATER;
 
 #[derive(Debug)]
 pub(super) struct HighWater(File);
 
 impl HighWater {
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
-        File::options().write(true).create(true).truncate(false).open(directory.join(NAME)).map(HighWater)
+        File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(directory.join(HIGH_WATER))
+            .map(HighWater)
     }
 
     pub(super) fn set(&self, segment: u64, offset: u64) -> io::Result<()> {
@@ -24,7 +30,7 @@ impl HighWater {
 
 /// A segment's number, and an offset up to which it was durable.
 pub(super) fn read(directory: &Path) -> Option<(u64, u64)> {
-    let bytes = fs::read(directory.join(NAME)).ok()?;
+    let bytes = again(|| fs::read(directory.join(HIGH_WATER))).ok()?;
     let [segment, offset, not_segment, not_offset] =
         bytes.as_chunks().0.first_chunk()?.map(u64::from_be_bytes);
     (segment == !not_segment && offset == !not_offset).then_some((segment, offset))

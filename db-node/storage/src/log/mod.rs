@@ -278,7 +278,7 @@ impl Log {
         let segments = self.segments();
         self.check_disk(&segments)?;
         let (active, end) = (Arc::clone(&segments.active), segments.end);
-        // Spares the ledger, which would refuse all payments and so stall the run that looks for this bug.
+        // Spares a log with a mark, which would give this bug away before the checkers can find it.
         let may_fake = active.medium() == Medium::Files && segments.high_water.is_none();
         drop(segments);
         let is_faked = agora_sabotage::fakes_fsync() && may_fake;
@@ -287,7 +287,7 @@ impl Log {
     }
 
     /// Records the durable end in a second file after each sync, so that recovery takes no acknowledged write for a
-    /// torn one. It is for a log that may have no replica.
+    /// torn one.
     ///
     /// # Errors
     /// The file can't be created.

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::error::StorageError;
+use crate::error::{StorageError, again};
 use crate::sync::sync_directory;
 use crate::uncached::Pace;
 
@@ -91,9 +91,8 @@ impl Address {
     pub(super) fn list(directory: &Path, data_dir: &Path) -> Result<Vec<Address>, StorageError> {
         let failed = StorageError::reading(data_dir, "read the log's directory");
         let mut all = Vec::new();
-        for entry in fs::read_dir(directory).map_err(&failed)? {
-            let path = entry.map_err(&failed)?.path();
-            if path.ends_with(super::high_water::NAME) {
+        for path in again(|| crate::repairs::entries(directory)).map_err(failed)? {
+            if path.ends_with(crate::names::HIGH_WATER) {
                 continue;
             }
             let unknown =

@@ -68,7 +68,7 @@ impl Watermark {
             file => file.map_err(&failed)?,
         };
         let mut bytes = Vec::new();
-        (&file).take(64).read_to_end(&mut bytes).map_err(&failed)?;
+        uncached::Insistent(&file).take(64).read_to_end(&mut bytes).map_err(&failed)?;
         let durable = bytes.first_chunk().map(|offset| u64::from_be_bytes(*offset));
         let durable = durable.filter(|durable| bytes == Self::bytes(*durable));
         Ok(Some(Watermark { file, durable: durable.ok_or_else(|| integrity_error(address))?, unsynced: 0 }))

@@ -55,7 +55,7 @@ impl Bulk {
         }
         let start = bytes.len();
         bytes.resize(start + length as usize, 0);
-        self.0.read_exact_at(&mut bytes[start..], offset)?;
+        crate::error::again(|| self.0.read_exact_at(&mut bytes[start..], offset))?;
         Ok(u64::from(crc32fast::hash(&bytes[start..])) == checksum)
     }
 }

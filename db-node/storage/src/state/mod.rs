@@ -270,6 +270,18 @@ impl StateStore {
     }
 
     /// Notices if the identity file or the current generation was deleted.
+    /// The position that was last noted for its directory.
+    pub fn noted_position(&self) -> Option<agora_proto::repair::Position> {
+        crate::position_of(&self.lock().path)
+    }
+
+    /// Notes the directory's position. A failure leaves an earlier one, and fails the next write of the stores too.
+    pub fn note_position(&self, position: &agora_proto::repair::Position) {
+        if !self.is_deleted() {
+            let _ = crate::copies::write_position(&self.lock().path, position);
+        }
+    }
+
     pub(crate) fn require_files(&self) {
         let (current, lock) = (self.inner.current(), &self.inner.lock);
         lock.condition.require(&lock.path.join(crate::names::IDENTITY));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::block::{BLOCK_BYTES, Block};
 use super::record;
-use crate::error::StorageError;
+use crate::error::{StorageError, again};
 use crate::large_file::LargeFile;
 use crate::sync::sync_data;
 
@@ -31,7 +31,7 @@ pub(super) struct Part {
 
 impl Part {
     pub(super) fn open(path: &Path) -> io::Result<Part> {
-        let file = LargeFile(File::options().read(true).write(true).open(path)?);
+        let file = LargeFile(again(|| File::options().read(true).write(true).open(path))?);
         let bytes = file.metadata()?.len();
         Ok(Part { file: Arc::new(file), bytes })
     }
@@ -52,7 +52,9 @@ impl Part {
 
     fn four_bytes(&self, at: u64) -> io::Result<Option<[u8; 4]>> {
         let mut bytes = [0; 4];
-        (at + 4 <= self.bytes).then(|| self.file.read_exact_at(&mut bytes, at).map(|()| bytes)).transpose()
+        (at + 4 <= self.bytes)
+            .then(|| again(|| self.file.read_exact_at(&mut bytes, at)).map(|()| bytes))
+            .transpose()
     }
 
     /// Whether `path` links to this file.
@@ -139,7 +141,7 @@ impl BlockReader {
             return Err(Failure::Corrupt);
         }
         let mut bytes = vec![0; length];
-        self.part.file.read_exact_at(&mut bytes, self.at).map_err(|error| match error.kind() {
+        again(|| self.part.file.read_exact_at(&mut bytes, self.at)).map_err(|error| match error.kind() {
             // The file was truncated after it was opened.
             io::ErrorKind::UnexpectedEof => Failure::Corrupt,
             _ => Failure::Io(error),

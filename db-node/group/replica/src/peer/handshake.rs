@@ -1,9 +1,12 @@
 //! Admission of peers. A wrong address in a cluster file must not let two groups mix.
 
+use agora_identity::copies::must_yield;
 use agora_proto::peer::{Hello, HelloReply};
+use agora_sabotage::Guarantee;
 use bytes::Bytes;
 use prost::Message;
 
+use super::lineage::Lineage;
 use super::node_id::NodeId;
 use super::notes::{self, Note, Notes};
 use super::tap::{Describe, Tap};
@@ -11,8 +14,9 @@ use crate::lists::{List, MEMBERS_MAX, check_lists};
 use crate::runtime;
 
 const EXTENSION_BYTES_MAX: usize = 32 << 10;
-const DIFFERENT_GROUPS: &str = "the two nodes hold data of different groups that were bootstrapped under the same name: \
-     move the wrong data directory aside and put back the right one, or run `agora replace-node` for that node";
+const DIFFERENT_GROUPS: &str =
+    "the two nodes hold data of different groups that were bootstrapped under the same name";
+const FORKED: &str = "the logs of the two nodes have forked, since one has run on an old copy";
 
 /// A protocol's extension of the handshake.
 pub trait Hooks: Send + Sync {
@@ -103,12 +107,6 @@ impl Handshake {
         check_lists(&extension, notes::LISTS)?;
         check_lists(&extension, self.hooks.lists())?;
         let note = Note::decode(&*extension).map_err(|error| error.to_string())?;
-        if let Some(lineage) = &self.notes.lineage {
-            lineage.compare(self.me, &note.seen);
-        }
-        if self.notes.is_old_copy() {
-            return Err(format!("member {} runs on an old copy of its data directory", self.me.member()));
-        }
         if self.hooks.is_foreign(&extension) {
             let mut callers = self.notes.foreign_callers.lock();
             if end == End::Dialer && !note.speaks_only_for_itself && callers.len() < MEMBERS_MAX {
@@ -116,7 +114,34 @@ impl Handshake {
             }
             return Err(DIFFERENT_GROUPS.into());
         }
+        let has_forked = self.notes.lineage.as_ref().is_some_and(|lineage| self.compare(lineage, &note));
+        if self.notes.is_old_copy() {
+            return Err(format!("member {} runs on an old copy of its data directory", self.me.member()));
+        } else if has_forked {
+            return Err(FORKED.into());
+        }
         self.hooks.admit(peer, extension).map(|()| note)
+    }
+
+    /// Finds out from a member of its group whether this node is an old copy. Returns whether the two have forked.
+    fn compare(&self, lineage: &Lineage, note: &Note) -> bool {
+        // A sabotaged fsync loses entries too, but it is the checkers that have to find that bug.
+        if agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Guarantee::Durability) {
+            return false;
+        }
+        let own = self.notes.trail.position();
+        match &note.position {
+            // The stamps that it has seen may be those of an old copy of this node.
+            Some(theirs) if !self.notes.trail.meet(theirs) => {
+                if must_yield(&own, theirs, !note.speaks_only_for_itself) {
+                    lineage.mark_as_old_copy();
+                }
+                return true;
+            }
+            Some(fenced) if fenced.generation < own.generation => {}
+            _ => lineage.compare(self.me, &note.seen),
+        }
+        false
     }
 
     fn check(&self, hello: &Hello) -> Result<(), String> {

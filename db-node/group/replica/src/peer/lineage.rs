@@ -10,7 +10,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use agora_sabotage::Guarantee;
 use agora_storage::{Log, LogBatch, StorageError};
 use parking_lot::Mutex;
 use prost::Message;
@@ -124,15 +123,17 @@ impl Lineage {
 
     /// Compares this directory with what a peer has seen of it.
     pub(super) fn compare(&self, me: NodeId, seen: &[Seen]) {
-        let mut record = self.record.lock();
-        let is_unknown = |seen: &Seen| seen.node == me.to_bits() && !record.may_have_issued(seen.stamp);
-        // A sabotaged fsync loses stamps too, but it is the checkers that have to find that bug.
-        let is_sabotaged = || agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Guarantee::Durability);
-        if seen.iter().any(is_unknown) && !is_sabotaged() {
-            record.is_old_copy = true;
-            self.is_old_copy.store(true, Ordering::Relaxed);
-            self.store_now.notify_one();
+        let is_unknown =
+            |seen: &Seen| seen.node == me.to_bits() && !self.record.lock().may_have_issued(seen.stamp);
+        if seen.iter().any(is_unknown) {
+            self.mark_as_old_copy();
         }
+    }
+
+    pub(super) fn mark_as_old_copy(&self) {
+        self.record.lock().is_old_copy = true;
+        self.is_old_copy.store(true, Ordering::Relaxed);
+        self.store_now.notify_one();
     }
 
     pub(super) fn remember(&self, peer: NodeId, stamp: u64) {

@@ -3,16 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use agora_identity::copies::GAPS_MAX;
 use agora_proto::alarm::Kind;
+use agora_proto::repair::Position;
 use parking_lot::Mutex;
 use prost::Message;
 
 use super::lineage::{Lineage, Seen};
 use crate::alarms::Alarms;
 use crate::lists::{List, MEMBERS_MAX};
+use crate::trail::Trail;
 use crate::wal::Writer;
 
-pub(super) const LISTS: &[List] = &[List::new("stamps", &[101], MEMBERS_MAX)];
+pub(super) const LISTS: &[List] =
+    &[List::new("stamps", &[101], MEMBERS_MAX), List::new("gaps", &[107, 7], GAPS_MAX)];
 
 /// Appended to the protocol's part of the handshake, to which these are unknown fields. A peer may send none.
 #[derive(Clone, PartialEq, Message)]
@@ -35,6 +39,8 @@ pub struct Note {
     /// The sender does not speak for its group: it has no quorum, or the group may not be the shop's.
     #[prost(bool, tag = "106")]
     pub(super) speaks_only_for_itself: bool,
+    #[prost(message, optional, tag = "107")]
+    pub(super) position: Option<Position>,
 }
 
 /// How fit a node is to lead, in ascending order.
@@ -69,6 +75,7 @@ pub struct Notes {
     pub alarms: Alarms,
     /// A simulated disk has none.
     pub(super) lineage: Option<Lineage>,
+    pub(super) trail: Trail,
     /// The member ids of the nodes of other groups that have called this one while they served.
     pub(super) foreign_callers: Mutex<BTreeSet<usize>>,
     has_quorum: AtomicBool,
@@ -77,8 +84,8 @@ pub struct Notes {
 }
 
 impl Notes {
-    pub fn new(lineage: Lineage) -> Notes {
-        Notes { lineage: Some(lineage), ..Notes::default() }
+    pub fn new(lineage: Lineage, trail: Trail) -> Notes {
+        Notes { lineage: Some(lineage), trail, ..Notes::default() }
     }
 
     pub(crate) fn update(&self, applied: u64, snapshot_bytes: u64) {
@@ -109,7 +116,7 @@ impl Notes {
     pub(super) fn for_member(&self, member: usize) -> Note {
         let stamps = self.lineage.as_ref().map(|lineage| (lineage.stamp(), lineage.seen_of(member)));
         let (stamp, seen) = stamps.unwrap_or_default();
-        Note { stamp, seen, ..self.common() }
+        Note { stamp, seen, position: self.lineage.as_ref().map(|_| self.trail.position()), ..self.common() }
     }
 
     fn common(&self) -> Note {

@@ -36,6 +36,7 @@ use crate::machine::{AnyMachine, FrozenState, MachineKind};
 use crate::news::News;
 use crate::runtime::Thread;
 use crate::status::Publisher;
+use crate::trail::Trail;
 
 /// Queries per acquisition of the read lock. A chunk overlaps its cache misses, and bounds how long a writer
 /// waits.
@@ -162,6 +163,7 @@ impl Applying<'_> {
         state.poisoned = true;
         let responses = catch_history_failure(|| state.machine.apply_all(batch))?;
         state.poisoned = false;
+        core.clock.trail.follow(&*state.machine, batch, !core.clock.is_synchronized());
         core.clock.observe(&*state.machine);
         core.news.publish(state.machine.news());
         state.position = Some(position);
@@ -231,7 +233,8 @@ impl Replica {
                 files.note_damage(error);
             }
         })?;
-        let clock = LogClock::default();
+        let clock = LogClock::new(Trail::new(disk.files().and_then(StateStore::noted_position)));
+        clock.trail.jump(&*machine);
         clock.observe(&*machine);
         let core = Arc::new(Core {
             kind,
@@ -459,6 +462,7 @@ impl Replica {
         store.failed = None;
         // The new state may have any size.
         self.core.unmeasured_bytes.store(u64::MAX / 2, Ordering::Relaxed);
+        self.core.clock.trail.jump(&*state.machine);
         self.core.clock.observe(&*state.machine);
         // The old state may be large, so free it after releasing the lock.
         let _old =
@@ -532,6 +536,8 @@ impl Core {
             || flush == Flush::Always)
             .then(|| tables.into_iter().map(|rows| rows.clone()).collect());
         drop(state);
+        // First, so that no stored state is ahead of it.
+        self.disk.files().inspect(|files| files.note_position(&self.clock.trail.position()));
         let saved = store.commit(&changes, &position).and_then(|bytes| {
             self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed);
             match flushed.as_ref().map_or(Ok(()), |tables| store.flush(tables)) {
