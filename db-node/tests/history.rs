@@ -200,7 +200,7 @@ async fn a_node_that_reads_corrupt_history_stops_serving_and_names_the_remedy() 
         is_unready(&nodes, &name, "is corrupt: ").await
     })
     .await;
-    assert!(is_unready(&nodes, &name, "agora recover customer-1 --into").await);
+    assert!(is_unready(&nodes, &name, "`agora health`").await);
     assert!(
         database.query(&list(0), soon()).await.is_err() && nodes.file.data_of(&name).join("damaged").exists()
     );
@@ -225,7 +225,7 @@ async fn a_node_without_its_directory_keeps_up_and_one_that_cannot_apply_stays_u
         nodes.log(&names[1]).contains("stays up because of its alarm")
     })
     .await;
-    until("it names the remedy", async || is_unready(&nodes, &names[1], "replace-node").await).await;
+    until("it names the remedy", async || is_unready(&nodes, &names[1], "`agora health`").await).await;
     // The majority now needs the node without a directory.
     assert_history(&database, 0, 12).await;
     nodes.signal(&names[1], "-TERM");

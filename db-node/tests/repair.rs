@@ -430,6 +430,12 @@ async fn old_data_goes_after_a_day_if_the_new_is_known_to_contain_it() {
             |group: &Members| group.nodes.log(&group.names[0]).matches("it is repairing itself").count();
         let before = repairing(&group);
         group.start(&[0]);
+        group.until_ready(&[0]).await;
+        group.write(5).await;
+        assert!(contained.exists(), "the other stores have not confirmed the group");
+        for (other, name) in group.nodes.members().into_iter().filter(|(other, _)| *other != role) {
+            group.nodes.start(other, &name);
+        }
         until("it is deleted", async || !contained.exists()).await;
         assert!(unknown.join("log").exists() && recent.has_old_data());
         assert_eq!(repairing(&group), before, "a restart is no repair");

@@ -32,7 +32,7 @@ async fn an_old_copy_is_shut_out_until_it_is_repaired(role: Role) {
     trio.nodes.ended(&trio.names[copied]);
     trio.start(&[copied, behind]);
     trio.until_unready(behind, "runs on an old copy").await;
-    trio.until_unready(copied, "replace-node").await;
+    trio.until_unready(copied, "`agora health`").await;
 
     trio.start(&[witness]);
     trio.write(1).await;

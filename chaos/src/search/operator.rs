@@ -42,13 +42,16 @@ struct Health {
 /// Adds its steps to `diary`.
 pub(super) fn follow_health(shop: &mut Shop<'_>, diary: &mut Vec<String>) -> anyhow::Result<Outcome> {
     let (mut tried, mut advised, mut since) = (Vec::new(), None, Instant::now());
+    let mut refusal = String::new();
     loop {
         shop.wait(300)?;
         let Health { health, problems } = serde_json::from_slice(&shop.agora(&["health", "--json"])?.stdout)?;
         if health == "healthy" {
             return Ok(Outcome::Healthy);
         }
-        let mut steps = Vec::from_iter(problems.iter().flat_map(|problem| steps_in(problem, &shop.members)));
+        let mut steps = Vec::from_iter(
+            problems.iter().chain([&refusal]).flat_map(|problem| steps_in(problem, &shop.members)),
+        );
         for name in shop.members.clone().iter().filter(|name| !shop.runs(name)).collect::<Vec<_>>() {
             let log = fs::read_to_string(shop.log(name))?;
             let last = log
@@ -80,7 +83,7 @@ pub(super) fn follow_health(shop: &mut Shop<'_>, diary: &mut Vec<String>) -> any
                     Step::Run(_) if is_done => tried.clear(),
                     step => tried.push(step),
                 }
-                advised = None;
+                (advised, refusal) = (None, if is_done { String::new() } else { said });
             }
             _ => {}
         }

@@ -1,6 +1,6 @@
 //! Finds the copies of a store's data, and derives the one next step for a store whose disks have failed.
 
-use agora_identity::copies::{have_forked, supersedes};
+use agora_identity::copies::{have_forked, latest, supersedes};
 use agora_proto::alarm::Kind;
 use agora_proto::repair::{DataCopy, Position};
 use agora_runtime::{ClusterConfig, Role};
@@ -59,12 +59,16 @@ impl Copies {
         Copies(join_all(found).await.concat())
     }
 
-    /// The shop that most members of the other stores belong to.
+    /// The shop that most members of the other stores belong to. Members that run count for more than local directories, which
+    /// may be of another cluster.
     pub fn shop_for(&self, role: Role) -> Option<u64> {
-        let in_use = self.0.iter().filter(|copy| copy.role != role && copy.data.is_in_use);
-        let shops = in_use.filter_map(|copy| Some((copy.is_reported, copy.data.position.as_ref()?.shop)));
+        let in_use =
+            self.0.iter().filter(|copy| copy.data.is_in_use && (copy.role != role || copy.is_reported));
+        let shops = in_use.filter_map(|copy| {
+            Some(((copy.is_reported, copy.role != role), copy.data.position.as_ref()?.shop))
+        });
         let shops = Vec::from_iter(shops.filter(|(_, shop)| *shop != 0));
-        let votes = |own: &&(bool, u64)| (own.0, shops.iter().filter(|other| other == own).count());
+        let votes = |own: &&((bool, bool), u64)| (own.0, shops.iter().filter(|other| other == own).count());
         shops.iter().max_by_key(votes).map(|(_, shop)| *shop)
     }
 
@@ -94,7 +98,9 @@ impl Copies {
             Some(own) => {
                 // Without a fork, a copy is merely ahead of the member that was asked.
                 let is_lost = |it: &Position| {
-                    it.generation == own.generation && have_forked(own, it) && !supersedes(own, it)
+                    (it.shop, it.generation) == (own.shop, own.generation)
+                        && have_forked(own, it)
+                        && !supersedes(own, it)
                 };
                 if let Some((Copy { member, data, .. }, position)) = copies.iter().find(|(_, it)| is_lost(it))
                 {
@@ -119,6 +125,7 @@ impl Copies {
             {
                 return None;
             }
+            None if latest(&copies, |(_, it)| it).is_none() => ("its copies have diverged".into(), recover),
             None => ("too few members have sound data".into(), recover),
         };
         let down = Vec::from_iter(members.into_iter().filter(|node| !node.answers()));
@@ -144,7 +151,8 @@ impl Copies {
             };
             copies.iter().all(|(_, it)| !is_passed(it) || supersedes(own, it))
         };
-        let is_intact = |node: &ProcessStatus| !node.has(Kind::Damaged) && !node.has(Kind::Repairing);
+        let is_intact =
+            |node: &ProcessStatus| node.may_vote() && !node.has(Kind::Damaged) && !node.has(Kind::Repairing);
         let is_sound = |node: &ProcessStatus, own: &Position| {
             // Of a fork whose branches have the same writes, neither is sound.
             let mut rivals = members.iter().filter(|it| is_intact(it)).filter_map(|it| self.of(it));

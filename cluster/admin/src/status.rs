@@ -317,6 +317,13 @@ impl ProcessStatus {
         self.alarms.iter().find(|alarm| alarm.is_lasting())
     }
 
+    /// False if it says that its disk is no voter's, as a new one does.
+    pub(crate) fn may_vote(&self) -> bool {
+        let has_seat =
+            self.seats.as_ref().zip(self.disk.as_ref()).is_none_or(|(seats, disk)| seats.contains(disk));
+        has_seat && self.raft_role.as_deref() != Some("learner")
+    }
+
     /// Whether it has answered as the member of a group, ready or not.
     pub(crate) fn answers(&self) -> bool {
         self.ready || self.applied.is_some() || self.syncs.is_some()

@@ -33,8 +33,6 @@ impl Reach {
         let copies = Copies::find(file, prober.as_ref(), |_| true).await;
         let (shop, all) = (copies.shop_for(role), copies.0.into_iter().filter(|copy| copy.role == role));
         let (reported, local): (Vec<_>, Vec<_>) = all.partition(|copy| copy.is_reported);
-        let mut unseen = Vec::from_iter(file.endpoints(role).iter().map(|node| node.name.clone()));
-        unseen.retain(|name| reported.iter().chain(&local).all(|copy| copy.member != *name));
         let (mut readable, mut failed) = (Vec::new(), Vec::new());
         for copy in local {
             match agora_db_node::examine(file, role, copy.data.path.as_ref(), scratch).await {
@@ -42,15 +40,27 @@ impl Reach {
                 Err(error) => failed.push((copy, error)),
             }
         }
-        let opened = readable
-            .iter()
-            .map(|(copy, _)| copy)
-            .chain(failed.iter().filter(|it| !is_in_use(&it.1)).map(|it| &it.0));
+        let (locked, unusable): (Vec<_>, Vec<_>) = failed.iter().partition(|(_, error)| is_in_use(error));
+        let opened = readable.iter().map(|(copy, _)| copy).chain(unusable.iter().map(|(copy, _)| copy));
         let is_opened = |copy: &Copy| {
             opened.clone().any(|it| (&it.member, &it.data.position) == (&copy.member, &copy.data.position))
         };
-        let reported = reported.into_iter().filter(|copy| !is_opened(copy));
-        let reported = reported.filter_map(|copy| Some((copy.clone(), copy.data.position?))).collect();
+        // A member that holds its lock may be unable to answer.
+        let is_mute = |copy: &&Copy| reported.iter().all(|it| it.member != copy.member);
+        let mute = locked
+            .iter()
+            .map(|(copy, _)| copy)
+            .filter(is_mute)
+            .map(|it| Copy { is_reported: true, ..it.clone() });
+        let running = Vec::from_iter(reported.iter().filter(|copy| !is_opened(copy)).cloned().chain(mute));
+        let is_seen = |name: &String| {
+            running.iter().all(|it| it.member != *name || it.data.position.is_some())
+                && running.iter().chain(opened.clone()).any(|it| it.member == *name)
+        };
+        let unseen =
+            file.endpoints(role).iter().map(|node| node.name.clone()).filter(|name| !is_seen(name)).collect();
+        let reported =
+            running.into_iter().filter_map(|copy| Some((copy.clone(), copy.data.position?))).collect();
         Reach { role, shop, readable, failed, reported, unseen }
     }
 
@@ -67,14 +77,18 @@ impl Reach {
             };
             out::line(&format!("{}: log position {}, {written}", describe(copy), position.index));
         }
-        for (copy, error) in self.failed.iter().filter(|(_, error)| !is_in_use(error)) {
-            out::line(&format!("{}: unusable: {}", describe(copy), cause(error)));
-        }
+        self.print_unusable();
         if !self.unseen.is_empty() {
             let names = self.unseen.join(", ");
             out::warning(Some(format!(
                 "{names}: not seen, and may have later writes; start them, or copy their directories here"
             )));
+        }
+    }
+
+    pub fn print_unusable(&self) {
+        for (copy, error) in self.failed.iter().filter(|(_, error)| !is_in_use(error)) {
+            out::line(&format!("{}: unusable: {}", describe(copy), cause(error)));
         }
     }
 
@@ -84,8 +98,8 @@ impl Reach {
         has_shop(position) || !self.readable.iter().chain(&self.reported).any(|(_, it)| has_shop(it))
     }
 
-    /// The latest readable copy, of all or of those in the directory of one node.
-    pub fn choose(mut self, node: Option<&Path>, accepts_loss: bool) -> anyhow::Result<Copy> {
+    /// The latest readable copy, of all or of those in the directory of one node. `name` is what the operator asked for.
+    pub fn choose(mut self, name: &str, node: Option<&Path>, accepts_loss: bool) -> anyhow::Result<Copy> {
         let is_wanted =
             |copy: &Copy| node.is_none_or(|directory| Path::new(&copy.data.path).starts_with(directory));
         let pool = self
@@ -114,22 +128,38 @@ impl Reach {
                 error.unwrap_or_default()
             );
         };
-        let (chosen, own) = latest(&pool, |(_, position)| position).unwrap_or(first);
+        // Of diverged copies, the named member's, or else any that ends its branch.
+        let is_named = |(copy, _): &&(Copy, Position)| copy.member == name && copy.data.is_in_use;
+        let ends_branch = |(_, own): &&(Copy, Position)| {
+            pool.iter().all(|(_, it)| is_as_late(own, it) || !is_as_late(it, own))
+        };
+        let best = latest(&pool, |(_, position)| position).or(pool.iter().find(is_named));
+        let (chosen, own) = best.or(pool.iter().find(ends_branch)).unwrap_or(first);
         let others = self.readable.iter().chain(&self.reported).filter(|(_, it)| self.is_of_shop(it));
         let later = Vec::from_iter(others.filter(|(_, it)| !is_as_late(own, it)));
-        let is_rival = |it: &&&(Copy, Position)| !is_as_late(&it.1, own);
-        let (name, chosen_one) = (&chosen.member, describe(chosen));
-        match later.iter().find(is_rival).or(later.first()) {
-            Some(rival) if !(accepts_loss && node.is_some()) && is_rival(&rival) => Err(anyhow!(
+        let is_later = |it: &Position| self.is_of_shop(it) && !supersedes(own, it);
+        let unusable = self
+            .failed
+            .iter()
+            .find(|(it, error)| !is_in_use(error) && it.data.position.as_ref().is_some_and(is_later));
+        let (member, store, chosen_one) = (&chosen.member, self.role, describe(chosen));
+        match (later.iter().find(|(_, it)| !is_as_late(it, own)), later.first(), unusable) {
+            (Some((rival, _)), ..) if !(accepts_loss && member == name) => Err(anyhow!(
                 "the copies have diverged: {chosen_one} and {} each have writes that the other lacks. Both stay as they are. \
-                 Choose one with `agora recover {name} --into DIR --accept-loss`, or the same with the other node",
-                describe(&rival.0)
+                 Choose one with `agora recover {member} --into DIR --accept-loss`, or the same with the other node",
+                describe(rival)
             )),
-            Some((copy, _)) if !accepts_loss => Err(anyhow!(
-                "{} is later than {chosen_one}. Stop that member, and run `agora recover {} --into DIR` on its machine. \
+            _ if accepts_loss => Ok(chosen.clone()),
+            (_, Some((copy, _)), _) => Err(anyhow!(
+                "{} is later than {chosen_one}. Stop that member, and run `agora recover {store} --into DIR` on its machine. \
                  --accept-loss passes over it",
                 describe(copy),
-                self.role
+            )),
+            (.., Some((copy, error))) => Err(anyhow!(
+                "{} is later than {chosen_one}, but unusable: {}. If that can't be put right, run \
+                 `agora recover {name} --into DIR --accept-loss`",
+                describe(copy),
+                cause(error)
             )),
             _ => Ok(chosen.clone()),
         }

@@ -52,8 +52,7 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let role = store.or_else(|| Role::GROUPS.into_iter().find(|role| file.find(*role, &args.name).is_ok()));
     let role =
         role.with_context(|| format!("the cluster file has no store or database node \"{}\"", args.name))?;
-    let is_node = store.is_none() || args.accept_loss && file.find(role, &args.name).is_ok();
-    let node = is_node.then(|| file.data_of(&args.name));
+    let node = store.is_none().then(|| file.data_of(&args.name));
     if let Some(missing) = node.as_ref().filter(|directory| !directory.is_dir()) {
         bail!("{} does not exist", missing.display());
     }
@@ -61,7 +60,7 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let reach =
         progress::show(|| "reading the copies".into(), Reach::survey(&file, &home, role, &scratch)).await;
     reach.print();
-    let chosen = reach.choose(node.as_deref(), args.accept_loss);
+    let chosen = reach.choose(&args.name, node.as_deref(), args.accept_loss);
     let source = chosen.with_context(|| format!("can't recover the {}", tier_name(role)))?.data.path;
     let recovering = agora_db_node::recover(&file, role, source.as_ref(), &into);
     let recovered =

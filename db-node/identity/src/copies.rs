@@ -11,6 +11,7 @@ use agora_proto::repair::{Gap, Position};
 pub const GAPS_MAX: usize = 32;
 /// No rollback takes less.
 const GAP_MIN_MS: u64 = 100;
+const CLOCK_STEP_MS: u64 = 5000;
 
 /// Whether `a` has every write of `b`.
 pub fn contains(a: &Position, b: &Position) -> bool {
@@ -42,7 +43,9 @@ pub fn must_yield(own: &Position, peer: &Position, peer_serves: bool) -> bool {
 /// Whether a node may delete data that it has set aside. A position lags a little behind its data, so a copy that has
 /// forked may hold a write that its position does not show.
 pub fn may_delete(old: &Position, own: &Position) -> bool {
-    old.group == own.group && contains(own, old) && !have_forked(own, old)
+    // Once clocks have been set back, a rolled-back group may use a log time again.
+    let has_same_clock = old.clock_offset_ms.abs_diff(own.clock_offset_ms) < CLOCK_STEP_MS;
+    old.group == own.group && has_same_clock && contains(own, old) && !have_forked(own, old)
 }
 
 /// Whether to go on from `a` loses nothing that `b` would keep.

@@ -170,12 +170,15 @@ pub fn advance(own: &Report, gossip: &Gossip) -> Option<Change> {
     Some(Change::Advance(store, cluster_id, record))
 }
 
-/// Whether the partner's quorum has a record that names this group, or there is no partner to ask.
+/// Whether a quorum of each other store has a record that names this group. A shop may have no ledger of its own.
 pub fn is_confirmed(own: &Report, gossip: &Gossip) -> bool {
-    let partner = own.group.store.partner();
-    let names_it = |it: &Report| it.record.as_ref().is_some_and(|record| record.names(&own.group));
-    gossip.listed(partner) == 0
-        || gossip.quorums().any(|it| it.group.store == partner && it.confirms(own) && names_it(it))
+    let has_joined = |store| own.record.as_ref().is_some_and(|record| record.entry(store).is_some());
+    let is_asked =
+        |store: &Store| gossip.listed(*store) > 0 && (*store != Store::Ledger || has_joined(*store));
+    let names_it =
+        |it: &Report| it.confirms(own) && it.record.as_ref().is_some_and(|record| record.names(&own.group));
+    let mut others = own.group.store.others().into_iter().filter(is_asked);
+    others.all(|store| gossip.quorums().any(|it| it.group.store == store && names_it(it)))
 }
 
 /// Whether another group has a better claim to this node than its own. `callers` counts the nodes that have called it

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use agora_group::Remedy;
-use agora_identity::copies::may_delete;
+use agora_identity::copies::{have_forked, may_delete};
 use agora_machine::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::database::StatusRequest;
@@ -49,10 +49,17 @@ impl Repairer {
             tracing::info!("the repair is complete: the checksum equals the others'");
         }
         while !old.is_empty() {
-            // An operator may have removed it.
-            let exists = move || Vec::from_iter(old.into_iter().filter(|(_, repair)| repair.has_old_data()));
-            old = tokio::task::spawn_blocking(exists).await.unwrap_or_default();
             let own = self.group.position();
+            let look = move || {
+                // An operator may have removed it.
+                old.retain(|(_, repair)| repair.has_old_data());
+                for (position, repair) in &mut old {
+                    position.take_if(|position| repair.keep_if(have_forked(position, &own)));
+                }
+                (old, own)
+            };
+            let Ok((left, own)) = tokio::task::spawn_blocking(look).await else { return };
+            old = left;
             let is_contained = |old: &Option<Position>| old.as_ref().is_some_and(|old| may_delete(old, &own));
             let is_due =
                 |(old, repair): &mut (Option<Position>, Repair)| !is_recent(repair) && is_contained(old);

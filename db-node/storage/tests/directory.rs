@@ -92,7 +92,10 @@ fn another_nodes_directory_is_refused_and_left_alone() {
     assert!(matches!(refused, StorageError::Foreign { .. }), "{refused}");
     let text = refused.to_string();
     assert!(text.contains("product-1") && text.contains("product-2"), "{text}");
-    assert!(text.contains(&root.path().display().to_string()) && text.contains("name another"), "{text}");
+    assert!(
+        text.contains(&root.path().display().to_string()) && text.contains("its own directory"),
+        "{text}"
+    );
     open(root.path()).unwrap();
 }
 

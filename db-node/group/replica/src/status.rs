@@ -190,7 +190,10 @@ impl Publisher {
             (_, Some(why)) => {
                 Some(format!("a peer refuses this node, whose data directory is {}: {why}", self.directory))
             }
-            (Quorum::Lost, None) => Some("too many voters have lost their disks for a majority".into()),
+            (Quorum::Lost, None) => Some(
+                "too many voters have lost their disks for a majority: `agora health` gives the next step"
+                    .into(),
+            ),
         }
     }
 }

@@ -1,10 +1,11 @@
 //! Keeps a replica's [`Position`], by which `agora_identity::copies` compares it with other copies.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use agora_identity::copies;
 use agora_machine::Timestamp;
-use agora_proto::repair::Position;
+use agora_proto::repair::{Gap, Position};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -19,11 +20,16 @@ struct Inner {
     position: Position,
     /// The log time of the state. It is behind the position while the log is replayed.
     applied: u64,
+    /// When the replica was loaded.
+    started: Option<Instant>,
+    /// The gap in which that seems to lie so far, unless it was known before.
+    start_gap: Option<Gap>,
 }
 
 impl Trail {
     pub(crate) fn new(stored: Option<Position>) -> Trail {
-        Trail(Arc::new(Mutex::new(Inner { position: stored.unwrap_or_default(), applied: 0 })))
+        let (position, started) = (stored.unwrap_or_default(), Some(Instant::now()));
+        Trail(Arc::new(Mutex::new(Inner { position, started, ..Inner::default() })))
     }
 
     pub fn position(&self) -> Position {
@@ -32,7 +38,8 @@ impl Trail {
 
     /// Notes a state that was loaded or installed. Whatever it has beyond the position may be a write.
     pub(crate) fn jump(&self, machine: &dyn AnyMachine) {
-        let (Inner { position, applied }, time) = (&mut *self.0.lock(), machine.system().map(|it| it.time.0));
+        let (Inner { position, applied, .. }, time) =
+            (&mut *self.0.lock(), machine.system().map(|it| it.time.0));
         *applied = time.unwrap_or(0);
         if *applied > position.time {
             (position.time, position.written) = (*applied, *applied);
@@ -40,13 +47,18 @@ impl Trail {
         name(position, machine);
     }
 
-    /// Notes a batch that was applied. The log can fork only where a member is starting, so only such gaps are kept.
+    /// Notes a batch that was applied. The log can fork only while a member is down, so each start adds one gap: the last that
+    /// is longer than the replica has run, and so began before it did. That compares no clocks.
     pub(crate) fn follow(&self, machine: &dyn AnyMachine, batch: &[(Timestamp, Bytes)], is_starting: bool) {
-        let Inner { position, applied } = &mut *self.0.lock();
+        let Inner { position, applied, started, start_gap } = &mut *self.0.lock();
+        let age_ms = started.filter(|_| is_starting).map(|at| at.elapsed().as_millis() as u64);
         for (Timestamp(time), command) in batch {
             let after = std::mem::replace(applied, *time.max(applied));
             position.time = position.time.max(*applied);
-            if is_starting {
+            if age_ms.is_some_and(|age_ms| *applied - after > age_ms) {
+                position.gaps.retain(|gap| Some(*gap) != *start_gap);
+                let gap = Gap { after, before: *applied };
+                *start_gap = Some(gap).filter(|gap| !position.gaps.contains(gap));
                 copies::note_gap(position, after, *applied);
             }
             if is_write(command) {
@@ -99,4 +111,15 @@ fn what_an_idle_group_commits_is_no_write() {
     let void =
         agora_proto::ledger::Command { body: Some(agora_proto::ledger::command::Body::Void("1".into())) };
     assert!(!own.iter().any(|command| is_write(command)) && is_write(&void.encode_to_vec()));
+}
+
+#[test]
+fn a_start_adds_one_gap_however_many_pauses_it_catches_up_on() {
+    let known = Gap { after: 10_000, before: 20_000 };
+    let trail = Trail::new(Some(Position { gaps: vec![known], ..Position::default() }));
+    let times = (1..1000).map(|step| step * 10_000).chain([20_000_000, 20_000_000]);
+    let batch = Vec::from_iter(times.map(|time| (Timestamp(time), Bytes::new())));
+    trail.follow(&agora_product::ProductDb::default(), &batch, true);
+    trail.follow(&agora_product::ProductDb::default(), &[(Timestamp(90_000_000), Bytes::new())], false);
+    assert_eq!(trail.position().gaps, [known, Gap { after: 9_990_000, before: 20_000_000 }]);
 }

@@ -97,7 +97,7 @@ async fn bootstrap_needs_all_members() {
     }
     group.restart(2).await;
     let points_to_recovery = |status: &GroupStatus| {
-        status.not_ready_because.as_ref().is_some_and(|why| why.contains("agora recover"))
+        status.not_ready_because.as_ref().is_some_and(|why| why.contains("lost their disks"))
     };
     group.until(2, "pointing to recovery", points_to_recovery).await;
 }

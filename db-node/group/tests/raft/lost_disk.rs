@@ -73,7 +73,7 @@ async fn a_disk_from_an_earlier_bootstrap_is_rejected() {
     group.restart(2).await;
     eventually("it reports the cause", async || {
         let why = group.handle(2).status().not_ready_because?;
-        let mentions = ["different groups", &group.path(2).display().to_string(), "replace-node"]
+        let mentions = ["different groups", &group.path(2).display().to_string(), "`agora health`"]
             .map(|part| why.contains(part));
         (mentions == [true; 3]).then_some(())
     })

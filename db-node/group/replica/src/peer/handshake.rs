@@ -14,8 +14,8 @@ use crate::lists::{List, MEMBERS_MAX, check_lists};
 use crate::runtime;
 
 const EXTENSION_BYTES_MAX: usize = 32 << 10;
-const DIFFERENT_GROUPS: &str =
-    "the two nodes hold data of different groups that were bootstrapped under the same name";
+const DIFFERENT_GROUPS: &str = "the two nodes hold data of different groups that were bootstrapped under the same name: \
+     `agora health` gives the next step";
 const FORKED: &str = "the logs of the two nodes have forked, since one has run on an old copy";
 
 /// A protocol's extension of the handshake.
