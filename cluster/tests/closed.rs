@@ -209,7 +209,7 @@ fn a_store_leaves_loopback_only_with_tls_or_on_request() {
     write(&exposed, home.path());
     for words in ["up", "serve product-1", "serve buyer-1", "audit"] {
         let (code, said) = run_in(home.path(), &format!("{words} --config small.toml"));
-        assert!(code == 1 && said.contains("needs TLS: run `agora init --host"), "{words}: {said}");
+        assert!(code == 1 && said.contains("needs TLS: `agora init --host"), "{words}: {said}");
     }
     assert!(!home.path().join("data").exists());
 

@@ -173,11 +173,8 @@ async fn a_ledger_of_one_can_follow_its_advice() {
     let ledger = shop.file.data_of("financial");
     shop.buy().await;
     let flipped = shop.rot("financial", "/base-", last_byte);
-    let advice = until_some("it gives advice", || shop.alarm("financial", "damaged"));
-    assert!(
-        advice.contains("`agora recover financial --into DIR`") && !advice.contains("replace-node"),
-        "{advice}"
-    );
+    let advice = until_health(shop.home.path(), "--data data", 2, &["`agora recover financial --into DIR`"]);
+    assert!(!advice.contains("replace-node"), "{advice}");
     until("the checkpoint is rewritten from memory", || !flipped.iter().any(|path| path.exists()));
     shop.must("kill financial");
     shop.must("recover financial --into new");
@@ -189,8 +186,8 @@ async fn a_ledger_of_one_can_follow_its_advice() {
     // Payments have no second copy in memory.
     shop.rot("financial", "/tables/", |_| 40);
     shop.must("kill financial");
-    assert_eq!(shop.run("recover financial --into new").0, 1);
-    assert!(advice.ends_with("run `agora recover financial`"), "{advice}");
+    let (code, advice) = shop.run("recover financial --into new");
+    assert!(code == 1 && advice.trim_end().ends_with("run `agora recover financial`"), "{advice}");
     fs::remove_dir_all(&ledger).unwrap();
     shop.run("restart financial");
     shop.must("recover financial");

@@ -129,6 +129,51 @@ async fn a_broken_link_is_reported_as_degraded() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_partition_is_named_once_and_blames_no_disk() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), small_cluster_of(1, 5, &home.path().join("data")));
+    write(&file, home);
+    let Proxies { network, views, .. } = Proxies::start(&file, Callers::Groups).await.unwrap();
+    let options = StartOptions { views, program: Some(PROGRAM.into()), ..StartOptions::new(file) };
+    let cluster = options.start().await.unwrap();
+    let nodes =
+        cluster.status_of_groups().await.processes.into_iter().filter(|it| it.name.starts_with("product"));
+    let mut nodes = Vec::from_iter(nodes.map(|it| (it.raft_role.as_deref() != Some("leader"), it.name)));
+    nodes.sort();
+    for ((_, name), (_, peer)) in
+        nodes[..2].iter().flat_map(|it| nodes[2..].iter().map(move |peer| (it, peer)))
+    {
+        network.inflict(Cut { peer: Some(peer.clone()), ..Cut::of(name, Direction::Both, Flow::Stalled) });
+    }
+    // Longer than a node takes to call itself stuck.
+    tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+    until_status(home, "one partition", |status| {
+        assert!(!status.contains("check its disk"));
+        status.matches(": cut off from ").count() == 1 && !status.contains(": can't reach product")
+    });
+    cluster.stop().await;
+}
+
+#[test]
+fn a_node_that_exits_on_a_full_or_read_only_disk_is_said_to() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), small_cluster_of(1, 1, &home.path().join("data")));
+    let directory = file.data_of("product-1");
+    let Some(disk) = SmallDisk::mount(&directory) else {
+        return crate::skip::skip("mounting a tmpfs needs root");
+    };
+    let _launcher = Launcher::up(&write(&file, home));
+    done(&["kill", "product-1"], &file.data);
+    disk.fill(0);
+    until_health(home, "--config small.toml", 2, &["product-1: its disk is full"]);
+    assert!(Command::new("mount").args(["-o", "remount,ro"]).arg(&directory).status().unwrap().success());
+    run_in(home, "restart product-1");
+    until_health(home, "--data data", 2, &["product-1: its disk is read-only"]);
+    assert!(status_of("product-1", &file.data)["not_ready_because"].as_str().unwrap().contains("Read-only"));
+}
+
 #[test]
 fn status_says_why_a_term_began() {
     let home = tempfile::tempdir().unwrap();

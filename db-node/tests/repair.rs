@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use agora_machine::REPAIRS;
 use agora_proto::alarm::Kind;
+use agora_proto::repair::Request;
+use agora_proto::repair::repairs_client::RepairsClient;
 use agora_proto::shop::DescribeRequest;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_runtime::Role;
@@ -227,6 +229,20 @@ async fn recovery_reads_the_data_that_a_repair_set_aside_and_the_new_group_wipes
     group.start(&[0, 1, 2]);
     group.until_refused(2, "the corrupt data may be from before").await;
     assert!(items::item(&group.nodes.product(), item).await.is_some());
+
+    // A node that is receiving its snapshot knows no group either, but may renew its grant.
+    let (cluster, name) = (file.cluster.clone(), group.names[2].clone());
+    let request = Request {
+        cluster,
+        database: "product".into(),
+        member: 2,
+        name,
+        max_version: u32::MAX,
+        ..Default::default()
+    };
+    let endpoint = file.product[0].address.endpoint().unwrap();
+    let backer = RepairsClient::new(file.dialer(Role::Product).unwrap().connect_lazy(&endpoint));
+    until("it renews", async || backer.clone().renew(request.clone()).await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -414,6 +430,7 @@ async fn a_node_whose_checksum_differs_keeps_its_old_data() {
 async fn old_data_goes_after_a_day_if_the_new_is_known_to_contain_it() {
     join_all(DATABASES.map(async |role| {
         let mut group = Members::opened(role, 3).await;
+        group.until_repaired(0, 0).await;
         for times in 1..=3 {
             group.mark(0);
             group.until_repaired(0, times).await;

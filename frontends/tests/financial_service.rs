@@ -368,7 +368,7 @@ async fn a_ledger_corrupted_after_kill_9_is_refused_and_a_snapshot_restores_it()
             stop.cancel();
             wait_until_unlocked(&data);
             let error = serve(listener, data.clone(), ALL, stop).await.unwrap_err().to_string();
-            let expected = ["corrupt", "0000000000000001", "recover financial"];
+            let expected = ["corrupt", "0000000000000001", "`agora recover STORE --into DIR`"];
             assert!(expected.iter().all(|part| error.contains(part)), "{error}");
         }
     }

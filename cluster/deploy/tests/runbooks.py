@@ -142,8 +142,8 @@ def recover_each_group(fleet: Fleet, load: Load) -> None:
         fleet.operate("agora status --verify")
         fleet.systemctl("stop", *nodes)
         survivor, into = fleet.machines[nodes[-1].host], f"/var/lib/agora/recovered-{group}"
-        line = "agora recover NODE --into DIR --config FILE"
-        printed = survivor.typed(line, NODE=nodes[-1].name, DIR=into, FILE="/etc/agora/cluster.toml")
+        line = "agora recover STORE --into DIR --config FILE"
+        printed = survivor.typed(line, STORE=group, DIR=into, FILE="/etc/agora/cluster.toml")
         for node in nodes:
             if (own := fleet.machines[node.host]) is not survivor:
                 survivor.send(f"{into}/{node.name}", own)

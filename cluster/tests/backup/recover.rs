@@ -4,17 +4,19 @@ use agora_clients::model::Page;
 use agora_clients::{BuyerClient, Cents, SellerClient};
 
 use super::*;
-use crate::common::{cluster, refused, text, until_replicas_agree};
+use crate::common::{cluster, refused, text, until_refused, until_replicas_agree};
 use crate::market::{card, lamp, sign_up};
 
-/// Crashes the cluster, and restarts it with one database recovered from `survivor`.
+/// Crashes the cluster, and restarts it with one database recovered from `survivor`, although its peers are later.
 fn recover(mut launcher: Launcher, survivor: &str, data: &Path) -> Launcher {
     launcher.crash();
     let (source, into) = (data.join(survivor), data.with_file_name("recovered"));
     let before = tree(&source);
-    let why = refused(&["recover", survivor, "--into", arg(&source.join("new"))], data);
+    let why = refused(&["recover", survivor, "--into", arg(&into)], data);
+    assert!(why.contains("is later than") && why.contains("--accept-loss"), "{why}");
+    let why = refused(&["recover", survivor, "--accept-loss", "--into", arg(&source.join("new"))], data);
     assert!(why.contains("must stay unchanged"), "{why}");
-    done(&["recover", survivor, "--into", arg(&into)], data);
+    done(&["recover", survivor, "--accept-loss", "--into", arg(&into)], data);
     assert!(tree(&source) == before, "the source was changed");
     for name in names(&into) {
         fs::remove_dir_all(data.join(&name)).unwrap();
@@ -67,4 +69,30 @@ async fn a_lost_item_id_is_not_reused_and_the_audit_names_the_lost_sale() {
             {"kind": "stock", "detail": "in total: 2 units bought, 0 taken from stock"},
         ])
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_is_recovered_from_its_latest_copy_once_that_has_stopped() {
+    let root = tempfile::tempdir().unwrap();
+    let (file, into) = (shop(1, 3, &root.path().join("data")), root.path().join("new"));
+    let mut launcher = Launcher::up(&write(&file, root.path()));
+    let seller: SellerClient = sign_up(&file.seller, "sam").await;
+    seller.register_item(&lamp("first", 1)).await.unwrap();
+    until_replicas_agree("product", 3, &file.data);
+    done(&["kill", "product-1"], &file.data);
+    seller.register_item(&lamp("second", 1)).await.unwrap();
+    let recover = ["recover", "product", "--into", arg(&into)];
+    until_refused(&recover, &file.data, ", running) is later than");
+
+    launcher.crash();
+    fs::remove_dir_all(file.data_of("product-2")).unwrap();
+    let output = cluster(&recover, &file.data);
+    let (listed, source) = (text(&output.stdout), format!("from {}", arg(&file.data_of("product-3"))));
+    assert!(listed.contains("(product-1): log position") && listed.contains(&source), "{output:?}");
+    assert!(text(&output.stderr).contains("product-2: not seen"), "{output:?}");
+    for swap in listed.lines().filter(|line| line.starts_with("  [ -d ")) {
+        assert!(std::process::Command::new("sh").args(["-c", swap]).status().unwrap().success());
+    }
+    let _launcher = Launcher::start(&["--data", arg(&file.data)]);
+    assert_eq!(seller.items(&Page::default()).await.unwrap().items.len(), 2);
 }

@@ -389,8 +389,8 @@ mod tests {
             let request = from(address, with_token(token, request("/v1/items")));
             service.clone().oneshot(request).await.unwrap().status()
         };
-        let session = || Uuid::from_u128(rand::random::<u128>() & !0xf);
-        let invalid = || Uuid::from_u128(rand::random::<u128>() | 1);
+        let session = || Uuid::from_u128(Uuid::new_v4().as_u128() & !0xf);
+        let invalid = || Uuid::from_u128(Uuid::new_v4().as_u128() | 1);
 
         let (here, elsewhere, known) = ([10, 0, 0, 1], [10, 0, 0, 2], session());
         assert_eq!(ask(here, known).await, StatusCode::OK);

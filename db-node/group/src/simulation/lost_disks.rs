@@ -121,7 +121,7 @@ fn the_survivor_of_a_lost_majority_points_to_recovery() {
             }
             sleep(Duration::from_secs(5)).await;
             let why = world.handle(survivor).unwrap().status().not_ready_because;
-            assert!(why.is_some_and(|why| why.contains("agora recover")), "{:?}", world.statuses());
+            assert!(why.is_some_and(|why| why.contains("lost their disks")), "{:?}", world.statuses());
             assert!((0..3).all(|at| !world.leads(at)), "{:?}", world.statuses());
         });
     }
