@@ -91,8 +91,9 @@ impl<'a> Shop<'a> {
         let mut command = Command::new(&program);
         if self.unlucky.remove(name) && self.search.has_strace && !wal.is_empty() {
             command = Command::new("strace");
-            command.args("-Dfqq -o /dev/null --seccomp-bpf -e trace=read,pread64".split(' '));
-            command.args(["-e", "inject=read,pread64:error=EIO:when=1"]);
+            // Only the pass over the whole file reaches the disk. The `pread`s that follow are served from the page cache.
+            command.args("-Dfqq -o /dev/null --seccomp-bpf -e trace=read".split(' '));
+            command.args(["-e", "inject=read:error=EIO:when=1"]);
             wal.iter().fold(&mut command, |command, file| command.arg("-P").arg(file)).arg(program);
         }
         let log = File::options().create(true).append(true).open(self.log(name))?;

@@ -90,3 +90,9 @@ fn the_right_directory_serves_after_an_old_copy_has_run() {
 fn a_zeroed_tail_is_noticed() {
     holds(&[(&[], without(C)), (&[(A, ZeroedTail(1500))], without(B)), (&[], Operator)]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_disk_that_was_replaced_counts_for_no_quorum() {
+    holds(&[(&[(B, Marked)], Operator), (&[(A, RolledBack(0)), (B, RolledBack(0))], Operator)]);
+}

@@ -151,8 +151,12 @@ impl Copies {
             };
             copies.iter().all(|(_, it)| !is_passed(it) || supersedes(own, it))
         };
-        let is_intact =
-            |node: &ProcessStatus| node.may_vote() && !node.has(Kind::Damaged) && !node.has(Kind::Repairing);
+        let group = |node: &ProcessStatus| self.of(node).map(|it| it.group);
+        let is_intact = |node: &ProcessStatus| {
+            let peers = members.iter().copied().filter(|it| group(it) == group(node));
+            let witness = peers.max_by_key(|it| (it.epoch, it.last)).unwrap_or(node);
+            node.may_vote(witness) && !node.has(Kind::Damaged) && !node.has(Kind::Repairing)
+        };
         let is_sound = |node: &ProcessStatus, own: &Position| {
             // Of a fork whose branches have the same writes, neither is sound.
             let mut rivals = members.iter().filter(|it| is_intact(it)).filter_map(|it| self.of(it));

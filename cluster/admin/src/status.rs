@@ -317,10 +317,10 @@ impl ProcessStatus {
         self.alarms.iter().find(|alarm| alarm.is_lasting())
     }
 
-    /// False if it says that its disk is no voter's, as a new one does.
-    pub(crate) fn may_vote(&self) -> bool {
+    /// False if its disk is no voter's, as a new or a replaced one. `witness` is the member with the latest log.
+    pub(crate) fn may_vote(&self, witness: &ProcessStatus) -> bool {
         let has_seat =
-            self.seats.as_ref().zip(self.disk.as_ref()).is_none_or(|(seats, disk)| seats.contains(disk));
+            witness.seats.as_ref().zip(self.disk.as_ref()).is_none_or(|(seats, disk)| seats.contains(disk));
         has_seat && self.raft_role.as_deref() != Some("learner")
     }
 

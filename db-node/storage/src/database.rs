@@ -317,7 +317,7 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Reads all files of a database, and fails only for a bad sector. sled's recovery would take one for the end of its
-/// data, and drop the rest.
+/// data, and drop the rest. After this pass, it reads from the page cache.
 fn check_readable(path: &Path, data_dir: &Path) -> Result<(), StorageError> {
     let read =
         |file: PathBuf| io::copy(&mut uncached::Insistent(&File::open(path.join(file))?), &mut io::sink());

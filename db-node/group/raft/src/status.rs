@@ -86,6 +86,10 @@ impl StatusReport {
             (*leader, *role) = (None, "follower");
             not_ready_because.get_or_insert_with(|| why.into());
         }
+        // As openraft calls a node that has read of its removal in its own log.
+        if let (true, Protocol::Raft { role, .. }) = (self.view.is_removed(), &mut protocol) {
+            *role = "learner";
+        }
         GroupStatus {
             not_ready_because,
             applied,
