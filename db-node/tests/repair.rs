@@ -430,7 +430,10 @@ async fn a_node_whose_checksum_differs_keeps_its_old_data() {
 async fn old_data_goes_after_a_day_if_the_new_is_known_to_contain_it() {
     join_all(DATABASES.map(async |role| {
         let mut group = Members::opened(role, 3).await;
-        group.until_repaired(0, 0).await;
+        let others = Vec::from_iter(group.nodes.members().into_iter().filter(|(other, _)| *other != role));
+        others.iter().for_each(|(other, name)| group.nodes.start(*other, name));
+        until("it knows its shop", async || position_of(&group.data(0)).is_some_and(|it| it.shop != 0)).await;
+        others.iter().for_each(|(_, name)| group.nodes.kill(name));
         for times in 1..=3 {
             group.mark(0);
             group.until_repaired(0, times).await;
@@ -450,9 +453,7 @@ async fn old_data_goes_after_a_day_if_the_new_is_known_to_contain_it() {
         group.until_ready(&[0]).await;
         group.write(5).await;
         assert!(contained.exists(), "the other stores have not confirmed the group");
-        for (other, name) in group.nodes.members().into_iter().filter(|(other, _)| *other != role) {
-            group.nodes.start(other, &name);
-        }
+        others.iter().for_each(|(other, name)| group.nodes.start(*other, name));
         until("it is deleted", async || !contained.exists()).await;
         assert!(unknown.join("log").exists() && recent.has_old_data());
         assert_eq!(repairing(&group), before, "a restart is no repair");
