@@ -6,9 +6,8 @@ use agora_proto::repair::{DataCopy, Position};
 use agora_runtime::{ClusterConfig, Role};
 use futures::future::join_all;
 
-use crate::health::names;
 use crate::prober::Prober;
-use crate::status::{ClusterStatus, ProcessStatus, tier_name};
+use crate::status::{ClusterStatus, ProcessStatus, names, tier_name};
 
 /// A directory with data of a store.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::checkup::Checkup;
 use crate::discovery::unprobed_voters;
-use crate::status::{ClusterStatus, Condition, ProcessStatus, group_remarks, tier_name};
+use crate::status::{ClusterStatus, Condition, ProcessStatus, group_remarks, names, tier_name};
 
 const NO_MEMBER: &str = "removed from its group, or never added, but listed in this cluster file; \
                          use the current file and stop it for good, or run `agora add-node` if it is new";
@@ -239,10 +239,6 @@ fn tier(status: &ClusterStatus, checkup: &Checkup, role: Role) -> Option<(Level,
     }
     let level = if healthy.is_empty() { Level::Unavailable } else { Level::Degraded };
     (!unhealthy.is_empty()).then_some((level, problem))
-}
-
-pub(crate) fn names(processes: &[&ProcessStatus]) -> String {
-    processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -413,3 +413,7 @@ pub fn tier_name(role: Role) -> String {
         Role::Financial => format!("{role} service"),
     }
 }
+
+pub(crate) fn names(processes: &[&ProcessStatus]) -> String {
+    processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ")
+}
