@@ -112,7 +112,10 @@ async fn walk_http(file: &ClusterConfig, strangers: &[Proof]) {
             let request = http.request(method, file.url(at) + path);
             let request =
                 headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-            request.send().await.ok().map(|response| response.status().as_u16())
+            let response = request.send().await.ok()?;
+            // Otherwise .NET answers the challenge on a connection that is closing.
+            assert!(response.status() != 401 || response.headers()["connection"] == "close");
+            Some(response.status().as_u16())
         };
         let (admin, xml) = (&file.proof(Tls::ADMIN).unwrap(), [("content-type", "text/xml")]);
         for path in

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
@@ -101,9 +101,10 @@ async fn protect(State(guard): State<Guard>, request: Request, next: Next) -> Re
     match (has_type(&request, GRPC), status) {
         (true, StatusCode::UNAUTHORIZED) => Status::unauthenticated(why).into_http(),
         (true, _) => Status::permission_denied(why).into_http(),
-        // Java and .NET send a password only after this challenge.
+        // Java and .NET send a password only after this challenge. The unread body ends the connection, so they need another.
         (false, StatusCode::UNAUTHORIZED) => {
-            (status, [(WWW_AUTHENTICATE, "Basic realm=\"agora\"")], why + "\n").into_response()
+            (status, [(WWW_AUTHENTICATE, "Basic realm=\"agora\""), (CONNECTION, "close")], why + "\n")
+                .into_response()
         }
         (false, _) => (status, why + "\n").into_response(),
     }
