@@ -222,7 +222,8 @@ async fn count_syncs(store: LogStore) {
     let made = syncs().await - before;
     assert!(made >= 3 * WRITES, "{made} syncs for {WRITES} writes to {store:?}");
     let segments = nodes.file.data_of("product-1").join("log").read_dir().unwrap();
-    let in_sled = segments.map(|segment| segment.unwrap().path().join("db").is_file()).collect::<Vec<_>>();
+    let segments = segments.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("high-water"));
+    let in_sled = segments.map(|segment| segment.join("db").is_file()).collect::<Vec<_>>();
     assert_eq!(in_sled, [store == LogStore::Sled]);
 }
 

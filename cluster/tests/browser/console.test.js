@@ -277,12 +277,17 @@ test("a read-only console shows faults and traffic, marks stale data and reconne
 
   watcher.child.kill("SIGSTOP");
   await sees(page, "#stale", "Connection lost");
-  watcher.child.kill("SIGKILL");
-  await watcher.stop();
   assert.equal(await post(demo.url, { action: "kill", process: "buyer-4" }), 204);
-  watcher = await start(...args);
+  watcher.child.kill("SIGCONT");
   await sees(page, tile("buyer-4"), "no reply");
   await eventually(() => page.isHidden("#stale"));
+
+  watcher.child.kill("SIGKILL");
+  await watcher.stop();
+  watcher = await start(...args);
+  await sees(page, "#stale", "open the URL that it printed");
+  await page.goto(watcher.url);
+  await sees(page, tile("buyer-4"), "no reply");
 });
 
 test("the console of `up` signals processes, but never wipes or adds data", async (t) => {

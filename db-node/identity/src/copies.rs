@@ -82,13 +82,6 @@ pub fn note_gap(own: &mut Position, after: u64, before: u64) {
     }
 }
 
-/// Takes over the gaps that a peer has seen in their common past.
-pub fn adopt(own: &mut Position, peer: &Position) {
-    debug_assert!(!have_forked(own, peer));
-    let time = own.time;
-    peer.gaps.iter().filter(|gap| gap.before <= time).for_each(|gap| note_gap(own, gap.after, gap.before));
-}
-
 fn lacks(own: &Position, time: u64) -> bool {
     own.gaps.iter().any(|gap| gap.after < time && time < gap.before)
 }

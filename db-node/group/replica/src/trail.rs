@@ -9,6 +9,7 @@ use agora_proto::repair::{Gap, Position};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::lists::MEMBERS_MAX;
 use crate::machine::AnyMachine;
 
 /// Cheap to clone.
@@ -24,6 +25,22 @@ struct Inner {
     started: Option<Instant>,
     /// The gap in which that seems to lie so far, unless it was known before.
     start_gap: Option<Gap>,
+    /// Gaps that peers have told of, and that the log has yet to reach.
+    ahead: Vec<Gap>,
+}
+
+impl Inner {
+    /// Takes over the peers' gaps as the log passes them, so that no position covers a gap without knowing it.
+    fn adopt(&mut self) {
+        let time = self.position.time;
+        for gap in self.ahead.extract_if(.., |gap| gap.after < time) {
+            // A command inside it shows that this log has gone another way.
+            if gap.before <= time {
+                self.start_gap.take_if(|own| *own == gap);
+                copies::note_gap(&mut self.position, gap.after, gap.before);
+            }
+        }
+    }
 }
 
 impl Trail {
@@ -38,21 +55,23 @@ impl Trail {
 
     /// Notes a state that was loaded or installed. Whatever it has beyond the position may be a write.
     pub(crate) fn jump(&self, machine: &dyn AnyMachine) {
-        let (Inner { position, applied, .. }, time) =
-            (&mut *self.0.lock(), machine.system().map(|it| it.time.0));
+        let (inner, time) = (&mut *self.0.lock(), machine.system().map(|it| it.time.0));
+        let Inner { position, applied, .. } = inner;
         *applied = time.unwrap_or(0);
         if *applied > position.time {
             (position.time, position.written) = (*applied, *applied);
         }
         name(position, machine);
+        inner.adopt();
     }
 
     /// Notes a batch that was applied. The log can fork only while a member is down, so each start adds one gap: the last that
     /// is longer than the replica has run, and so began before it did. That compares no clocks.
     pub(crate) fn follow(&self, machine: &dyn AnyMachine, batch: &[(Timestamp, Bytes)], is_starting: bool) {
-        let Inner { position, applied, started, start_gap } = &mut *self.0.lock();
-        let age_ms = started.filter(|_| is_starting).map(|at| at.elapsed().as_millis() as u64);
+        let inner = &mut *self.0.lock();
+        let age_ms = inner.started.filter(|_| is_starting).map(|at| at.elapsed().as_millis() as u64);
         for (Timestamp(time), command) in batch {
+            let Inner { position, applied, start_gap, .. } = inner;
             let after = std::mem::replace(applied, *time.max(applied));
             position.time = position.time.max(*applied);
             if age_ms.is_some_and(|age_ms| *applied - after > age_ms) {
@@ -64,8 +83,9 @@ impl Trail {
             if is_write(command) {
                 position.written = position.written.max(*applied);
             }
+            inner.adopt();
         }
-        name(position, machine);
+        name(&mut inner.position, machine);
     }
 
     /// Notes whose directory this is, once the node is a ready member.
@@ -76,10 +96,13 @@ impl Trail {
 
     /// Returns false, and learns nothing, if the two have forked.
     pub(crate) fn meet(&self, peer: &Position) -> bool {
-        let position = &mut self.0.lock().position;
-        let have_forked = copies::have_forked(position, peer);
+        let inner = &mut *self.0.lock();
+        let have_forked = copies::have_forked(&inner.position, peer);
         if !have_forked {
-            copies::adopt(position, peer);
+            inner.ahead.retain(|gap| !peer.gaps.contains(gap));
+            inner.ahead.splice(..0, peer.gaps.iter().copied());
+            inner.ahead.truncate(MEMBERS_MAX * copies::GAPS_MAX);
+            inner.adopt();
         }
         !have_forked
     }
@@ -122,4 +145,16 @@ fn a_start_adds_one_gap_however_many_pauses_it_catches_up_on() {
     trail.follow(&agora_product::ProductDb::default(), &batch, true);
     trail.follow(&agora_product::ProductDb::default(), &[(Timestamp(90_000_000), Bytes::new())], false);
     assert_eq!(trail.position().gaps, [known, Gap { after: 9_990_000, before: 20_000_000 }]);
+}
+
+#[test]
+fn a_member_that_catches_up_takes_over_the_gaps_of_its_own_branch_as_it_passes_them() {
+    let (own, other) = (Gap { after: 1000, before: 9000 }, Gap { after: 9100, before: 9900 });
+    let trail = Trail::new(None);
+    for gap in [own, other] {
+        assert!(trail.meet(&Position { time: gap.before, gaps: vec![gap], ..Position::default() }));
+    }
+    let batch = [1000, 9000, 9500, 900_000].map(|time| (Timestamp(time), Bytes::new()));
+    trail.follow(&agora_product::ProductDb::default(), &batch, true);
+    assert_eq!(trail.position().gaps, [own, Gap { after: 9500, before: 900_000 }]);
 }
