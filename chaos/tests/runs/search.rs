@@ -96,3 +96,9 @@ fn a_zeroed_tail_is_noticed() {
 fn a_disk_that_was_replaced_counts_for_no_quorum() {
     holds(&[(&[(B, Marked)], Operator), (&[(A, RolledBack(0)), (B, RolledBack(0))], Operator)]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn copies_are_called_diverged_although_the_first_member_is_behind_both() {
+    holds(&[(&[], without(A)), (&[(C, RolledBack(0))], without(B)), (&[(A, RolledBack(1))], Operator)]);
+}

@@ -128,12 +128,12 @@ impl Reach {
                 error.unwrap_or_default()
             );
         };
-        // Of diverged copies, the named member's, or else any that ends its branch.
+        // Of diverged copies, one that ends its branch: the named member's, if it does.
         let is_named = |(copy, _): &&(Copy, Position)| copy.member == name && copy.data.is_in_use;
         let ends_branch = |(_, own): &&(Copy, Position)| {
             pool.iter().all(|(_, it)| is_as_late(own, it) || !is_as_late(it, own))
         };
-        let best = latest(&pool, |(_, position)| position).or(pool.iter().find(is_named));
+        let best = latest(&pool, |(_, position)| position).or(pool.iter().filter(ends_branch).find(is_named));
         let (chosen, own) = best.or(pool.iter().find(ends_branch)).unwrap_or(first);
         let others = self.readable.iter().chain(&self.reported).filter(|(_, it)| self.is_of_shop(it));
         let later = Vec::from_iter(others.filter(|(_, it)| !is_as_late(own, it)));
