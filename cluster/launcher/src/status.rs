@@ -51,9 +51,8 @@ impl Cluster {
         match life {
             Life::Down { how, wanted } if moved_to.is_none() => {
                 // A server that fails says why in its last line.
-                let tail = (wanted == Wanted::No && how == Exit::Code(1))
-                    .then(|| process.log_tail())
-                    .unwrap_or_default();
+                let failed = wanted == Wanted::No && how == Exit::Code(1);
+                let tail = if failed { process.log_tail() } else { String::new() };
                 let cause =
                     tail.lines().last().map(|line| format!(", after: {}", line.trim())).unwrap_or_default();
                 status.not_ready_because = Some(format!("exited: {how}{cause}"));
