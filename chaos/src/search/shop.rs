@@ -42,7 +42,7 @@ pub(super) struct Shop<'a> {
 
 impl<'a> Shop<'a> {
     pub fn new(search: &'a Search, home: &'a Path, store: Role) -> anyhow::Result<Shop<'a>> {
-        let mut options = StartOptions::standard(&home.join("data"), Ports::Free)?;
+        let mut options = StartOptions::standard(home.join("data"), Ports::Free)?;
         options.replicate_ledger();
         for role in Role::GROUPS.into_iter().chain([Role::Buyer, Role::Seller]) {
             options.config.endpoints_mut(role).truncate(if role == store { MEMBERS } else { 1 });
@@ -108,10 +108,12 @@ impl<'a> Shop<'a> {
     }
 
     pub fn kill(&mut self, is_hit: impl Fn(&String) -> bool) {
-        let mut hit = Vec::from_iter(self.running.extract_if(.., |name, _| is_hit(name)));
+        let mut hit: BTreeMap<String, Child>;
+        (hit, self.running) =
+            std::mem::take(&mut self.running).into_iter().partition(|(name, _)| is_hit(name));
         // They fail only for a process that has ended.
-        hit.iter_mut().for_each(|(_, child)| _ = child.kill());
-        hit.iter_mut().for_each(|(_, child)| _ = child.wait());
+        hit.values_mut().for_each(|child| _ = child.kill());
+        hit.values_mut().for_each(|child| _ = child.wait());
     }
 
     pub fn wait(&self, ms: u64) -> anyhow::Result<()> {

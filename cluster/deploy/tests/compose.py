@@ -100,7 +100,9 @@ def revoke(load: Load) -> None:
 
 def restore(network: Network, load: Load) -> None:
     bought = load.finish()
-    typed("(umask 077; docker compose run --rm -T admin backup - --config /etc/agora/cluster.toml > ~/shop.bak)")
+    typed(
+        "(umask 077; docker compose run --rm -T admin backup - --config /etc/agora/cluster.toml > ~/shop.bak)"
+    )
     assert shell("stat -c %a ~/shop.bak").strip() == "600"
     load.resume()
     with refused("can't use standard input"):
