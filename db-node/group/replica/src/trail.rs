@@ -74,6 +74,10 @@ impl Trail {
             let Inner { position, applied, start_gap, .. } = inner;
             let after = std::mem::replace(applied, *time.max(applied));
             position.time = position.time.max(*applied);
+            // A log that has lost its end passes over the write that was noted.
+            if after < position.written && position.written < *applied {
+                position.written = after;
+            }
             if age_ms.is_some_and(|age_ms| *applied - after > age_ms) {
                 position.gaps.retain(|gap| Some(*gap) != *start_gap);
                 let gap = Gap { after, before: *applied };
@@ -157,4 +161,16 @@ fn a_member_that_catches_up_takes_over_the_gaps_of_its_own_branch_as_it_passes_t
     let batch = [1000, 9000, 9500, 900_000].map(|time| (Timestamp(time), Bytes::new()));
     trail.follow(&agora_product::ProductDb::default(), &batch, true);
     assert_eq!(trail.position().gaps, [own, Gap { after: 9500, before: 900_000 }]);
+}
+
+#[test]
+fn a_position_claims_no_write_that_the_log_has_lost() {
+    for (times, written) in [([1000, 2000, 900_000], 2000), ([500, 1000, 900_000], 1000)] {
+        let trail = Trail::new(Some(Position { time: 2000, written: 2000, ..Position::default() }));
+        let batch = times.map(|time| (Timestamp(time), Bytes::new()));
+        trail.follow(&agora_product::ProductDb::default(), &batch, true);
+        let position = trail.position();
+        assert_eq!(position.written, written);
+        assert!(copies::contains(&position, &position));
+    }
 }
