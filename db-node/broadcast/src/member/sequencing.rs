@@ -169,10 +169,12 @@ impl Member {
         }
     }
 
-    /// Whether a live sender has ready requests. A dead sender's may never have reached the owner, and no
-    /// client waits for them.
+    /// Whether a live voter has ready requests. Those of a dead or retired sender may never have reached the
+    /// owner, which does not ask for them.
     fn has_live_requests(&self) -> bool {
-        let waits = |member| self.pending.ready_of(member) > 0 && !self.is_silent(member);
+        let waits = |member| {
+            self.pending.ready_of(member) > 0 && self.voters().has(member) && !self.is_silent(member)
+        };
         self.pending.ready() > 0 && self.member_ids().any(waits)
     }
 

@@ -51,6 +51,12 @@ fn random_resizes_under_faults_keep_all_invariants() {
     assert!(is_replay || resizes >= count, "the schedules hardly resize");
 }
 
+/// In this schedule only a member outside the roster holds the requests of a retired one.
+#[test]
+fn requests_of_a_retired_member_keep_nobody_out_of_the_roster() {
+    assert_eq!(try_plan(&Plan::resizing(198_470_212_919_806), None).0, None);
+}
+
 /// Searches for a schedule that violates safety without `rule`, and passes with it.
 fn schedules_detect(rule: ResizeRule) {
     let first = first_seed();
