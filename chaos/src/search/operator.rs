@@ -31,6 +31,7 @@ enum Step {
     Start,
     Replace(String),
     Run(String),
+    MoveAside(String),
 }
 
 #[derive(Deserialize)]
@@ -62,7 +63,7 @@ pub(super) fn follow_health(shop: &mut Shop<'_>, diary: &mut Vec<String>) -> any
             steps.extend(steps_in(&last.replace("STORE", &shop.store.to_string()), &shop.members));
         }
         // Every advice to replace a node is for a group that serves.
-        steps.sort_by_key(|step| *step != Step::Start);
+        steps.sort_by_key(|step| (*step != Step::Start, matches!(step, Step::MoveAside(_))));
         steps.retain(|step| {
             !tried.contains(step) && (health == "degraded" || !matches!(step, Step::Replace(_)))
         });
@@ -92,7 +93,10 @@ pub(super) fn follow_health(shop: &mut Shop<'_>, diary: &mut Vec<String>) -> any
 
 /// In the order of the text. `NODE` stands for each member in turn.
 fn steps_in(problem: &str, members: &[String]) -> Vec<Step> {
-    let mut steps = Vec::new();
+    let strays =
+        problem.split_once(": it is not the shop's").filter(|(_, rest)| rest.contains("directory aside"));
+    let strays = members.iter().filter(|name| strays.is_some_and(|(names, _)| names.contains(*name)));
+    let mut steps = Vec::from_iter(strays.cloned().map(Step::MoveAside));
     for part in problem.split('`') {
         match part.split(' ').collect::<Vec<_>>()[..] {
             ["agora", "replace-node", name] => steps.push(Step::Replace(name.into())),
@@ -115,7 +119,7 @@ fn take(shop: &mut Shop<'_>, step: &Step) -> anyhow::Result<(bool, String)> {
     let mut outcome = (true, String::new());
     match step {
         Step::Start => {}
-        Step::Replace(name) => {
+        Step::Replace(name) | Step::MoveAside(name) => {
             shop.kill(|other| other == name);
             let directory = shop.home.join("data").join(name);
             fs::rename(&directory, directory.with_extension(format!("replaced-{}", rand::random::<u32>())))?;

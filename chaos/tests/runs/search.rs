@@ -99,6 +99,13 @@ fn a_disk_that_was_replaced_counts_for_no_quorum() {
 
 #[test]
 #[ignore = "slow"]
+fn the_last_member_of_a_group_that_started_empty_is_moved_aside() {
+    let all = [A, B, C].map(|member| (member, Emptied));
+    holds(&[(&all, Writes(ALL, 1500)), (&all[..2], Operator)]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn copies_are_called_diverged_although_the_first_member_is_behind_both() {
     holds(&[(&[], without(A)), (&[(C, RolledBack(0))], without(B)), (&[(A, RolledBack(1))], Operator)]);
 }
