@@ -132,13 +132,21 @@ async fn create_all(kind: Kind, config: &ClusterConfig) -> anyhow::Result<Vec<Di
     Ok(directories)
 }
 
+/// Checks that writing to `target` leaves the copy at `source` alone.
+///
+/// # Errors
+/// It lies inside that copy.
+pub fn ensure_outside(source: &Path, target: &Path) -> anyhow::Result<()> {
+    let existing = std::path::absolute(target)?.ancestors().find_map(|path| path.canonicalize().ok());
+    let is_inside = existing.zip(source.canonicalize().ok()).is_some_and(|(path, own)| path.starts_with(own));
+    ensure!(!is_inside, "{} is inside {}, which must stay unchanged", target.display(), source.display());
+    Ok(())
+}
+
 /// Creates the directories of `staging`, whose data directory it first empties.
 async fn fill(kind: Kind, source: &Path, staging: &ClusterConfig) -> anyhow::Result<Position> {
-    let (own, absolute) = (source.canonicalize()?, std::path::absolute(&staging.data)?);
-    let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
-    if existing.is_some_and(|path| path.starts_with(own)) {
-        bail!("{} is inside {}, which must stay unchanged", staging.data.display(), source.display());
-    }
+    fs::metadata(source)?;
+    ensure_outside(source, &staging.data)?;
     if staging.data.exists() {
         fs::remove_dir_all(&staging.data)?;
     }

@@ -42,7 +42,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use args::Args;
-pub use bootstrap::{UNFINISHED, examine, recover};
+pub use bootstrap::{UNFINISHED, ensure_outside, examine, recover};
 pub use new_shop::NewShop;
 
 /// Runs a database node until shutdown. `args` is the command line, starting with the program's name.

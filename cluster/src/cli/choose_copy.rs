@@ -28,9 +28,16 @@ pub(super) struct Reach {
 
 impl Reach {
     /// Opens the local copies in `scratch`. `home` is the data directory with the cluster's secret.
-    pub async fn survey(file: &ClusterConfig, home: &Path, role: Role, scratch: &Path) -> Reach {
+    pub async fn survey(
+        file: &ClusterConfig,
+        home: &Path,
+        role: Role,
+        scratch: &Path,
+    ) -> anyhow::Result<Reach> {
         let prober = Prober::for_cluster(&ClusterConfig { data: home.into(), ..file.clone() }).ok();
         let copies = Copies::find(file, prober.as_ref(), |_| true).await;
+        let mut here = copies.0.iter().filter(|copy| !copy.is_reported);
+        here.try_for_each(|copy| agora_db_node::ensure_outside(copy.data.path.as_ref(), scratch))?;
         let (shop, all) = (copies.shop_for(role), copies.0.into_iter().filter(|copy| copy.role == role));
         let (reported, local): (Vec<_>, Vec<_>) = all.partition(|copy| copy.is_reported);
         let (mut readable, mut failed) = (Vec::new(), Vec::new());
@@ -61,7 +68,7 @@ impl Reach {
             file.endpoints(role).iter().map(|node| node.name.clone()).filter(|name| !is_seen(name)).collect();
         let reported =
             running.into_iter().filter_map(|copy| Some((copy.clone(), copy.data.position?))).collect();
-        Reach { role, shop, readable, failed, reported, unseen }
+        Ok(Reach { role, shop, readable, failed, reported, unseen })
     }
 
     /// One line for each copy, and one for the members that were not seen.

@@ -58,7 +58,7 @@ pub async fn recover(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     }
     let scratch = into.join(agora_db_node::UNFINISHED);
     let reach =
-        progress::show(|| "reading the copies".into(), Reach::survey(&file, &home, role, &scratch)).await;
+        progress::show(|| "reading the copies".into(), Reach::survey(&file, &home, role, &scratch)).await?;
     reach.print();
     let chosen = reach.choose(&args.name, node.as_deref(), args.accept_loss);
     let source = chosen.with_context(|| format!("can't recover the {}", tier_name(role)))?.data.path;

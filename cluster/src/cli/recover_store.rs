@@ -40,7 +40,7 @@ pub async fn rebuild_ledger(source: &SourceArgs, accepts_loss: bool) -> anyhow::
             .prefix("agora-copy-")
             .tempdir()
             .context("can't create a temporary directory")?;
-        let reach = Reach::survey(&file, &file.data, Role::Financial, &scratch.path().join("copy")).await;
+        let reach = Reach::survey(&file, &file.data, Role::Financial, &scratch.path().join("copy")).await?;
         reach.print_unusable();
         reach.refuse_loss().context(refused)?;
     }

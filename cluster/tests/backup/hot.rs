@@ -40,6 +40,7 @@ async fn keep_buying(
 /// Audits with only one product node in reach, so that the hold misses the others.
 fn validation_rejects_cuts_that_the_hold_does_not_protect(file: &ClusterConfig, root: &Path) {
     let unused = shop(1, file.product.len(), root).product;
+    fs::copy(file.data.join("secret"), root.join("secret")).unwrap();
     let mut in_reach = (0..unused.len()).cycle();
     until("a cut is rejected", || {
         let (node, mut view) =
