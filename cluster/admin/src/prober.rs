@@ -491,7 +491,13 @@ pub(crate) async fn call<T>(
     reply: impl Future<Output = tonic::Result<tonic::Response<T>>>,
 ) -> Result<tonic::Result<T>, ProbeError> {
     let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| ProbeError::Late(timeout))?;
-    Ok(reply.map(tonic::Response::into_inner))
+    match reply {
+        // An unanswered ping ends the calls that have waited less long.
+        Err(status) if cause::<hyper::Error>(&status).is_some_and(hyper::Error::is_timeout) => {
+            Err(ProbeError::Late(KEEP_ALIVE))
+        }
+        reply => Ok(reply.map(tonic::Response::into_inner)),
+    }
 }
 
 /// Why a gRPC call failed. tonic calls every failure to connect "tcp connect error"; the cause is in its sources.
@@ -508,9 +514,12 @@ fn is_refusal(status: &tonic::Status) -> bool {
         || agora_net::is_tls_refusal(status)
 }
 
+fn cause<E: Error + 'static>(error: &dyn Error) -> Option<&E> {
+    std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
+}
+
 fn io_cause(error: &dyn Error) -> Option<String> {
-    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
-    let error = causes.find_map(|cause| cause.downcast_ref::<io::Error>())?;
+    let error = cause::<io::Error>(error)?;
     Some(match error.kind() {
         io::ErrorKind::ConnectionRefused => NOT_LISTENING.to_owned(),
         _ => format!("unreachable: {error}"),
@@ -520,6 +529,17 @@ fn io_cause(error: &dyn Error) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_node_that_answers_no_ping_is_late() {
+        // The kernel completes the connection, and nobody reads it.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = HostPort::from(([127, 0, 0, 1], listener.local_addr().unwrap().port()));
+        let prober = Prober::for_cluster(&ClusterConfig::default()).unwrap();
+        let patient = StatusRequest { checksum: true, ..StatusRequest::default() };
+        let reply = prober.call_status(Role::Product, &address, patient).await;
+        assert_eq!(reply.unwrap_err(), ProbeError::Late(KEEP_ALIVE));
+    }
 
     #[tokio::test]
     async fn a_starting_process_is_reported_as_not_listening() {
