@@ -108,7 +108,9 @@ async fn a_broken_link_is_reported_as_degraded() {
     for role in ["customer", "product"] {
         let [spared, peer, victim] = [1, 2, 3].map(|number| format!("{role}-{number}"));
         let is_noticed = |status: &str| {
-            status.contains(&format!("can't reach {victim}: "))
+            [format!("cut off from {victim}, both ways: "), format!("can't reach {victim}: ")]
+                .iter()
+                .any(|it| status.contains(it))
                 && !status.contains(&format!("{victim} up "))
                 && status.contains("DEGRADED")
         };

@@ -184,7 +184,10 @@ async fn a_removed_ledger_member_that_starts_empty_is_not_made_a_second_ledger()
     remove("financial", &shop.file.data);
     // Its machine has the first cluster file, in which it is the whole ledger.
     let machine = tempfile::tempdir().unwrap();
-    write(&ClusterConfig { data: machine.path().join("data"), ..shop.file.clone() }, machine.path());
+    let data = machine.path().join("data");
+    fs::create_dir(&data).unwrap();
+    fs::copy(shop.file.data.join("secret"), data.join("secret")).unwrap();
+    write(&ClusterConfig { data, ..shop.file.clone() }, machine.path());
     let _stray =
         Background(command_in(machine.path(), "serve financial --config small.toml").spawn().unwrap());
     let health =

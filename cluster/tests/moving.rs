@@ -177,6 +177,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
     let (elsewhere, old_file) = (directory.path().join("elsewhere"), directory.path().join("old.toml"));
     std::fs::create_dir(&elsewhere).unwrap();
     std::fs::rename(data.join("customer-2.replaced-1"), elsewhere.join("customer-2")).unwrap();
+    std::fs::copy(data.join("secret"), elsewhere.join("secret")).unwrap();
     let old = ClusterConfig { data: elsewhere, ..file };
     std::fs::write(&old_file, old.to_toml().unwrap()).unwrap();
     let log = directory.path().join("old.log");
@@ -200,7 +201,7 @@ fn peers_and_frontends_follow_a_moved_customer_node() {
 fn a_customer_node_moves_to_another_machine_and_back() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
-    let file = small_cluster_of(3, 1, &data);
+    let file = ClusterConfig { insecure: true, ..small_cluster_of(3, 1, &data) };
     let launcher = Launcher::up(&write(&file, directory.path()));
     // An address reserved for documentation.
     let printed = replace(&["customer-2", "--address", "192.0.2.7:7102"], &data);
