@@ -192,7 +192,7 @@ async fn a_removed_ledger_member_that_starts_empty_is_not_made_a_second_ledger()
         Background(command_in(machine.path(), "serve financial --config small.toml").spawn().unwrap());
     let health =
         until_health(machine.path(), "--config small.toml", 2, &["financial service: not the shop's"]);
-    assert!(!health.contains("recover financial"), "{health}");
+    assert!(!health.contains("`agora recover financial`") && !health.contains("--accept-loss"), "{health}");
     for (words, wanted) in [
         ("recover financial", "the shop's own financial service still answers"),
         ("backup shop.bak", "not the shop's"),
