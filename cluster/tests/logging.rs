@@ -36,7 +36,12 @@ fn servers_whose_log_is_a_full_pipe_serve_count_what_they_drop_and_stop() {
     until("lines are dropped", || {
         let metrics = runtime.block_on(async {
             seller.register_item(&lamp("Lamp", 1)).await.unwrap();
-            http.get(format!("http://{}/metrics", file.seller[0].address)).send().await?.text().await
+            let get = |path| http.get(format!("http://{}/{path}", file.seller[0].address)).send();
+            // The queue holds thousands of lines, and a request makes one or two.
+            for _ in 0..200 {
+                get("v1/items").await?.bytes().await?;
+            }
+            get("metrics").await?.text().await
         });
         metrics.unwrap().lines().find_map(|line| line.strip_prefix("agora_log_lines_dropped_total ")).unwrap()
             != "0"
