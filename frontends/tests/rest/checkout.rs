@@ -99,8 +99,9 @@ async fn a_quote_buys_only_what_its_cart_showed() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let items = [seller.sell(lamp(category())).await, seller.sell(lamp(category())).await];
-    let edit =
-        async |index: usize, body| seller.api.patch(&format!("/items/{}", items[index]), body).await.ok(200);
+    let edit = async |index: usize, body| {
+        seller.api.call("PATCH", &format!("/items/{}", items[index])).json(body).send().await.ok(200)
+    };
     let quoted =
         async || json!({"card": card()["card"], "quote": buyer.api.get("/cart").await.ok(200)["quote"]});
     for (index, item) in items.iter().enumerate() {

@@ -21,7 +21,7 @@ const RECOVERED = "Your interrupted payment went through. Check your orders befo
 /** Why the buyer is asked again, by the API's code. @type {Record<string, string>} */
 const CHANGES = {
   insufficient_stock: "an item was out of stock, and is back now. Nothing was charged. Pay again",
-  cart_changed: "your cart changed after this page showed it. Nothing was charged. Check it, and pay again",
+  price_changed: "your cart changed after this page showed it. Nothing was charged. Check it, and pay again",
   saved_cart_conflict:
     "this cart was changed or paid for in another tab or on another device. Nothing was charged here. Check your orders before you pay again",
 };
@@ -93,7 +93,7 @@ function payment(cart) {
         "an interrupted payment used another card or address. Enter those exactly as before, or start a new payment";
       throw new Problem({ code, detail });
     }
-    if (code !== "price_changed" && !CHANGES[code]) throw error;
+    if (!CHANGES[code]) throw error;
     const before = shown;
     discard.hidden = true;
     show((await syncCart()).cart);
@@ -129,10 +129,9 @@ function describeChange(code, before, now) {
   );
   if (code === "insufficient_stock" && short.length)
     return `not enough in stock: ${short.map(nameOf).join(", ")}. Nothing was charged. Edit your cart to go on`;
-  return (
-    CHANGES[code] ??
-    `the price changed from ${money(before.total)} to ${money(now.total)}. Nothing was charged. Pay again to accept the new total`
-  );
+  return code === "price_changed" && isFor({ ...before, total: now.total }, now) && before.total !== now.total
+    ? `the price changed from ${money(before.total)} to ${money(now.total)}. Nothing was charged. Pay again to accept the new total`
+    : CHANGES[code];
 }
 
 /** @param {Record<string, string>} values */
@@ -148,7 +147,11 @@ function summary({ lines, total }) {
   const rows = lines.map((line) =>
     box(
       "row",
-      box("grow", `${line.quantity} × ${nameOf(line)}`, shortage(line)),
+      box(
+        "grow",
+        `${line.quantity} × ${nameOf(line)}${line.condition === "used" ? " (used)" : ""}`,
+        shortage(line),
+      ),
       money(line.price, line.quantity),
     ),
   );

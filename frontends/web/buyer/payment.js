@@ -18,16 +18,6 @@ export const pendingPayment = () => new Stored(`checkout:${session.get()?.id}`);
 /** @type {(limit: number) => Promise<Purchase[]>} */
 const latest = async (limit) => (await list("purchases", { limit: String(limit) })).entries;
 
-/**
- * The fields by which the server refuses to sell anything but the cart that the buyer saw.
- * @param {Cart} cart
- */
-const expecting = ({ total, lines, saved_version }) => ({
-  expected_total: total,
-  expected_lines: lines.map(({ item_id, quantity }) => ({ item_id, quantity })),
-  expected_saved_version: saved_version,
-});
-
 /** @param {Cart | Purchase} order its lines are in the API's order, which is by item */
 const spell = ({ total, lines }) =>
   [total, ...lines.map((line) => `${line.quantity} of ${line.item_id}`)].join();
@@ -46,11 +36,10 @@ export async function pay(card, ship_to, shown) {
   // Another tab may have begun meanwhile.
   const earlier = before ?? stored.get();
   const payment = earlier ?? { cart: shown, key: newKey(), previousId };
-  const expected = expecting(payment.cart);
-  if (JSON.stringify(expected) !== JSON.stringify(expecting(shown))) return undefined;
+  if (payment.cart.quote !== shown.quote) return undefined;
   stored.set({ ...payment, sentAt: Date.now() });
   try {
-    const purchase = await call("POST", "/purchases", { card, ship_to, ...expected }, payment.key);
+    const purchase = await call("POST", "/purchases", { card, ship_to, quote: shown.quote }, payment.key);
     stored.clear();
     return purchase;
   } catch (error) {
