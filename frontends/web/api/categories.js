@@ -1,5 +1,6 @@
 /** @import {Category} from "./types.js" */
 import { entriesOf } from "./client.js";
+import { codeOf } from "./problem.js";
 
 const CATEGORIES_MAX = 1_000;
 
@@ -7,6 +8,11 @@ const CATEGORIES_MAX = 1_000;
 export async function categories() {
   /** @type {Category[]} */
   const found = [];
-  for await (const category of entriesOf("categories")) if (found.push(category) === CATEGORIES_MAX) break;
+  try {
+    for await (const category of entriesOf("categories")) if (found.push(category) === CATEGORIES_MAX) break;
+  } catch (error) {
+    // During an upgrade, a frontend may not have the route yet.
+    if (codeOf(error) !== "not_found") throw error;
+  }
   return found.sort((a, b) => a.name.localeCompare(b.name));
 }

@@ -7,10 +7,9 @@ import { alertBox, toast } from "../ui/messages.js";
 import { picture } from "../ui/picture.js";
 import { refresh } from "../ui/router.js";
 import { units } from "./cart-count.js";
-import { isShort, itemLink, shortage, totalRow } from "./parts.js";
+import { itemLink, totalRow } from "./parts.js";
 import { changeCart, syncCart } from "./saved-cart.js";
 
-export const SHORT = "To check out, remove what is no longer in stock.";
 const UNSAVED = "Your cart could not be saved, so its latest changes will be lost when this session ends.";
 
 /** @type {(item: Line, quantity: number, next?: () => void) => Promise<void>} */
@@ -36,30 +35,35 @@ export async function cart() {
     "Summary",
     hint(plural(units(cart), "unit")),
     totalRow(total),
-    lines.some(isShort) ? hint(SHORT) : link("#/checkout", "Check out", "button primary"),
+    lines.every((line) => line.quantity <= line.available)
+      ? link("#/checkout", "Check out", "button primary")
+      : hint("To check out, remove what is no longer in stock."),
   );
   return [...top, box("columns", box("card stack", ...lines.map(row)), summary)];
 }
 
 /** @param {Cart["lines"][number]} line */
 function row(line) {
-  const { item_id, price, quantity } = line;
+  const { item_id, price, quantity, available } = line;
   /** @type {(text: string, label: string, delta: number) => HTMLElement} */
   const step = (text, label, delta) =>
     button(text, () => changeCart(item_id, delta).then(refresh), {
       id: `${text}${item_id}`,
       ariaLabel: `${label} ${nameOf(line)}`,
     });
+  const shortage =
+    available < quantity &&
+    h("p", { className: "danger" }, available ? `Only ${available} left` : "Sold out");
   return box(
     "row line",
     picture(line),
-    box("grow", itemLink(line), hint(`${money(price)} each`), shortage(line)),
+    box("grow", itemLink(line), hint(`${money(price)} each`), shortage),
     box(
       "row tight",
       step("−", "One less", -1),
       String(quantity),
       step("+", "One more", 1),
-      step("Remove", "Remove", -Infinity),
+      step("Remove", "Remove", -quantity),
     ),
     h("strong", { className: "number" }, money(price, quantity)),
   );

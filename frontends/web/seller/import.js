@@ -41,8 +41,7 @@ export async function importer() {
     ...optionFields(),
     box("row", submit("Check file")),
   );
-  // Not on `change`, which comes as the pointer goes down elsewhere: the page would shrink under the click.
-  chooser.oninput = () => result.replaceChildren();
+  chooser.onchange = () => result.replaceChildren();
   const help = card(
     "Format",
     h(

@@ -9,39 +9,30 @@ import { refresh } from "./router.js";
 /** @type {(label: string, ...children: Child[]) => HTMLDialogElement} */
 export function modal(label, ...children) {
   const dialog = h("dialog", { ariaLabel: label }, ...children);
-  const opener = document.activeElement?.id;
-  dialog.onclose = () => {
-    dialog.remove();
-    // The view may have been loaded again behind the dialog.
-    if (opener && document.activeElement === document.body) document.getElementById(opener)?.focus();
-  };
+  dialog.onclose = () => dialog.remove();
   document.querySelector("main")?.append(dialog);
   dialog.showModal();
   return dialog;
 }
 
 /**
- * A form in a dialog. Once its action was tried, closing it loads the view again: a failed one may have taken effect.
+ * A form in a dialog. The view is loaded again once its action succeeds.
  * @param {string} heading
  * @param {string} verb
  * @param {Child[]} fields
- * @param {(values: Record<string, string>, edited: Set<string>) => Promise<string>} action resolves with a
- *   confirmation. `edited` names the fields that the user typed in, even if they hold their first value again.
+ * @param {(values: Record<string, string>) => Promise<string>} action resolves with a confirmation
  */
 export function ask(heading, verb, fields, action, dismissal = "Cancel") {
-  const edited = new Set();
   /** @param {Record<string, string>} values */
-  async function confirm(values) {
-    dialog.addEventListener("close", refresh);
-    toast(await action(values, edited));
-    if (dialog.open) dialog.close();
-    else refresh();
-  }
+  const confirm = async (values) => {
+    toast(await action(values));
+    dialog.close();
+    refresh();
+  };
   const dismiss = button(dismissal, () => dialog.close());
   const dialog = modal(
     heading,
     card(heading, form(confirm, ...fields, box("fields", dismiss, submit(verb)))),
   );
-  dialog.oninput = ({ target }) => edited.add(/** @type {HTMLInputElement} */ (target).name);
   return dialog;
 }

@@ -1,7 +1,4 @@
 // The frame around the views: navigation, the sign-in gate and the keyboard focus.
-//
-// Loading a view keeps the user's work in progress: the open dialogs, and the fields that they typed in. Only going
-// elsewhere, or a change of user, discards it.
 
 /**
  * @import {Child} from "./dom.js"
@@ -12,7 +9,6 @@ import { endsSession } from "../api/problem.js";
 import { isSignedIn, session } from "../api/storage.js";
 import { askToSignIn, signInPage, signOut } from "./account.js";
 import { box, h, link, title } from "./dom.js";
-import { guardDoubleClicks } from "./double-click.js";
 import { button } from "./form.js";
 import { alertBox, explain, toast, toasts } from "./messages.js";
 import { href, refresh, route } from "./router.js";
@@ -27,10 +23,7 @@ import { href, refresh, route } from "./router.js";
  */
 
 const header = h("header");
-const view = box("");
-const main = h("main", {}, view);
-/** @type {Map<string, HTMLElement>} The view's fields that the user typed in, by name. */
-const typed = new Map();
+const main = h("main");
 let rendering = new AbortController();
 /** @type {number | undefined} The user for whom the view was loaded. */
 let viewer;
@@ -46,13 +39,7 @@ export function start(app) {
     link("docs", "API"),
   );
   document.body.append(header, main, h("footer", { className: "row spread muted" }, links, state), toasts);
-  guardDoubleClicks();
-  view.oninput = ({ target }) => {
-    if (target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement)
-      typed.set(target.name, target);
-  };
   addEventListener("hashchange", () => {
-    discardWork();
     toasts.replaceChildren();
     render(app).then(() => scrollTo(0, 0));
   });
@@ -68,23 +55,13 @@ export function start(app) {
   render(app);
 }
 
-function discardWork() {
-  typed.clear();
-  for (const dialog of main.querySelectorAll("dialog")) dialog.remove();
-}
-
-function noteViewer() {
-  const user = isSignedIn() ? session.get()?.id : undefined;
-  if (user !== viewer) discardWork();
-  viewer = user;
-}
-
 /** @param {App} app */
 async function render(app) {
   rendering.abort();
   rendering = new AbortController();
   const left = rendering.signal;
-  noteViewer();
+  const focused = document.activeElement?.id;
+  viewer = isSignedIn() ? session.get()?.id : undefined;
   header.replaceChildren(navigation(app));
   main.ariaBusy = "true";
   const content = await load(app, left)
@@ -96,15 +73,12 @@ async function render(app) {
     ]);
   // A slow view must not replace one that was asked for later.
   if (left.aborted) return;
-  if (!isSignedIn()) noteViewer();
-  const focused = /** @type {HTMLElement} */ (document.activeElement);
-  view.replaceChildren(box("stack", ...content));
-  for (const [name, field] of typed) view.querySelector(`[name="${name}"]`)?.replaceWith(field);
+  if (!isSignedIn()) viewer = undefined;
+  main.replaceChildren(box("stack", ...content));
   main.ariaBusy = null;
   const heading = main.querySelector("h1");
   document.title = `${heading?.textContent} · Agora`;
-  const successor = main.contains(focused) ? focused : document.getElementById(focused.id);
-  (successor ?? heading)?.focus({ preventScroll: true });
+  ((focused && document.getElementById(focused)) || heading)?.focus({ preventScroll: true });
   app.onRender?.();
 }
 
