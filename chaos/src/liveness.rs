@@ -30,8 +30,8 @@ use crate::subject::Subject;
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
 /// Clients that think for longer may pause their writes by chance.
 const THINK_TIME_MAX: Duration = Duration::from_millis(500);
-const REFUSALS_BEFORE_PAYMENT: [&str; 4] =
-    ["cart_empty", "insufficient_stock", "item_not_found", "purchase_conflict"];
+const REFUSALS_BEFORE_PAYMENT: [&str; 5] =
+    ["cart_empty", "insufficient_stock", "item_not_found", "price_changed", "purchase_conflict"];
 
 /// When writes of one kind were acknowledged, and which tiers they need.
 pub(crate) struct Writes {

@@ -7,7 +7,7 @@
 use std::env;
 use std::path::PathBuf;
 
-use agora_clients::model::{Card, Condition, Expected, NewAccount, NewItem, Search};
+use agora_clients::model::{Card, Condition, NewAccount, NewItem, Search};
 use agora_clients::{BuyerClient, Cents, Client, ClientOptions, Error, Role, SellerClient};
 
 const PASSWORD: &str = "example-password";
@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let item = page.items.first().ok_or("the search found nothing")?;
     println!("Found {} at {}", item.name, item.price);
 
-    let cart = buyer.add_to_cart(item.item_id, 2).await?;
+    buyer.add_to_cart(item.item_id, 2).await?;
     let card = Card {
         name: "Ada Example".into(),
         number: "4111111111111111".into(),
@@ -43,7 +43,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The client retries network and server failures itself. Refusals are the caller's to handle: by default,
     // the simulated financial service declines one payment in ten.
     for _ in 0..10 {
-        match buyer.checkout(&card, None, &Expected::from(&cart)).await {
+        match buyer.purchase(&card).await {
             Ok(purchase) => {
                 println!("Bought 2 for {}", purchase.total);
                 return Ok(());

@@ -1,6 +1,7 @@
 //! The buyer API.
 
 use agora_proto::common::ItemId;
+use agora_proto::quote::Quote;
 use agora_proto::{Cents, Purpose};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -10,8 +11,8 @@ use crate::client::{Client, Role};
 use crate::error::Error;
 use crate::model::{
     Address, Card, Cart, DetailedItem, DetailedItemPage, Expected, Feedback, Item, ItemPage, ItemUnits,
-    LineChanged, LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, SaveCart, SavedCart,
-    Search, Sort, TextSearch, Vote,
+    LineChanged, LineStatus, MakePurchase, OrderPage, Page, Purchase, PurchasePage, Quoted, SaveCart,
+    SavedCart, Search, Sort, TextSearch, Vote,
 };
 use crate::transport::{Request, purchase_segment};
 
@@ -65,7 +66,27 @@ impl Client<Buyer> {
     }
 
     pub(crate) async fn cart_as<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        self.read(Request::get("/cart", Vec::new())).await
+        self.read(Request::get("/cart", Vec::new())).await.map(|cart| self.saw(cart))
+    }
+
+    /// Remembers the cart's quote for the purchase. The saved version stays as it was first seen: looking again at a copy
+    /// that another session has bought must not make it new.
+    fn saw<T>(&self, Quoted { quote, cart }: Quoted<T>) -> T {
+        let mut seen = self.quote.lock();
+        *seen = match (*seen, quote.and_then(|quote| quote.parse::<Quote>().ok())) {
+            (Some(Quote { saved_version: saved_version @ 1.., .. }), Some(new)) if new.saved_version > 0 => {
+                Some(Quote { saved_version, ..new })
+            }
+            (_, new) => new,
+        };
+        cart
+    }
+
+    /// This session itself has changed the saved cart. 0 leaves the version to the next cart.
+    fn rebase_quote(&self, saved_version: u64) {
+        if let Some(quote) = self.quote.lock().as_mut() {
+            quote.saved_version = saved_version;
+        }
     }
 
     /// Adds units to the cart, without reserving them.
@@ -82,7 +103,7 @@ impl Client<Buyer> {
         quantity: u32,
     ) -> Result<T, Error> {
         let body = ItemUnits { item_id: item, quantity };
-        self.write(Request::write(Method::POST, "/cart/items").json(&body)?).await
+        self.write(Request::write(Method::POST, "/cart/items").json(&body)?).await.map(|cart| self.saw(cart))
     }
 
     /// Removes units from the cart, or the whole line if `quantity` is `None`.
@@ -100,7 +121,7 @@ impl Client<Buyer> {
     ) -> Result<T, Error> {
         let mut request = Request::write(Method::DELETE, format!("/cart/items/{item}"));
         request.query = quantity.map(|quantity| ("quantity", quantity.to_string())).into_iter().collect();
-        self.write(request).await
+        self.write(request).await.map(|cart| self.saw(cart))
     }
 
     /// Saves the cart for later sessions, provided that the saved cart is still at `expected_version`. `None`
@@ -110,18 +131,23 @@ impl Client<Buyer> {
     /// `saved_cart_conflict`.
     pub async fn save_cart(&self, expected_version: Option<u64>) -> Result<SavedCart, Error> {
         let body = SaveCart { expected_version };
-        self.write(Request::write(Method::PUT, "/saved-cart").json(&body)?).await
+        let saved: SavedCart = self.write(Request::write(Method::PUT, "/saved-cart").json(&body)?).await?;
+        self.rebase_quote(saved.saved_version);
+        Ok(saved)
     }
 
     /// Empties the cart and the saved cart.
     pub async fn clear_cart(&self) -> Result<(), Error> {
-        self.write_raw(Request::write(Method::DELETE, "/cart")).await.map(drop)
+        self.write_raw(Request::write(Method::DELETE, "/cart")).await.map(|_| self.rebase_quote(0))
     }
 
-    /// Buys the whole cart at current prices. Either every line is bought or none is.
+    /// Buys the cart as this client last returned it, or as it is if the client has returned none since the login.
+    /// Either every line is bought or none is.
     ///
     /// # Errors
-    /// `payment_declined`, `cart_empty`, `insufficient_stock`.
+    /// `payment_declined`, `cart_empty`, `insufficient_stock`. After `price_changed`, show the [`cart`](Self::cart)
+    /// again. After `saved_cart_conflict`, another session may have bought it: log in again, or keep this cart with
+    /// [`save_cart`](Self::save_cart).
     pub async fn purchase(&self, card: &Card) -> Result<Purchase, Error> {
         self.purchase_for(card, None).await
     }
@@ -132,7 +158,7 @@ impl Client<Buyer> {
     /// total.
     ///
     /// # Errors
-    /// `price_changed`, and those of [`purchase`](Self::purchase).
+    /// Those of [`purchase`](Self::purchase).
     pub async fn purchase_for(&self, card: &Card, expected_total: Option<Cents>) -> Result<Purchase, Error> {
         self.place_order(card, None, expected_total).await
     }
@@ -151,11 +177,11 @@ impl Client<Buyer> {
         self.checkout(card, ship_to, &Expected { total: expected_total, ..Expected::default() }).await
     }
 
-    /// Like [`place_order`](Self::place_order), but buys only the cart that the buyer saw, and only once, even if they
-    /// pay for it on two devices. A retry with the same idempotency key must expect the same.
+    /// Like [`place_order`](Self::place_order), but also checks what `expected` names. Its saved version replaces the one
+    /// that this client remembers. A retry with the same idempotency key must expect the same.
     ///
     /// # Errors
-    /// `cart_changed`, `saved_cart_conflict`, and those of [`place_order`](Self::place_order).
+    /// `cart_changed`, and those of [`place_order`](Self::place_order).
     pub async fn checkout(
         &self,
         card: &Card,
@@ -174,12 +200,13 @@ impl Client<Buyer> {
         let units = |&(item_id, quantity): &(ItemId, u32)| ItemUnits { item_id, quantity };
         let body = MakePurchase {
             card,
+            quote: self.quote.lock().map(|quote| quote.to_string()),
             expected_total: expected.total.map(|total| total.to_string()),
             expected_lines: expected.lines.as_ref().map(|lines| lines.iter().map(units).collect()),
             expected_saved_version: expected.saved_version,
             ship_to,
         };
-        self.write(Request::payment("/purchases").json(&body)?).await
+        self.write(Request::payment("/purchases").json(&body)?).await.inspect(|_| self.rebase_quote(0))
     }
 
     /// Lists this buyer's purchases, newest first.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use agora_proto::quote::Quote;
 use agora_proto::{Purpose, SessionPool};
 use parking_lot::Mutex;
 use reqwest::Method;
@@ -30,12 +31,8 @@ pub trait Role: Clone + 'static {
     fn id(buyer: Option<u64>, seller: Option<u64>) -> Option<u64>;
 }
 
-/// Lets the CLI append to generated idempotency keys, and print the current one when interrupted.
-#[derive(Default)]
-pub(crate) struct KeyWatch {
-    pub suffix: String,
-    pub current: Mutex<Option<String>>,
-}
+/// The current idempotency key, which the CLI prints when it is interrupted.
+pub(crate) type KeyWatch = Mutex<Option<String>>;
 
 /// A client for one user, with failover between frontends.
 ///
@@ -47,6 +44,8 @@ pub(crate) struct KeyWatch {
 pub struct Client<R: Role> {
     transport: Transport,
     token: Arc<Mutex<Option<Arc<str>>>>,
+    /// The quote of the cart that this session last returned.
+    pub(crate) quote: Arc<Mutex<Option<Quote>>>,
     key: Option<String>,
     sessions: SessionPool,
     watch: Option<Arc<KeyWatch>>,
@@ -95,8 +94,17 @@ impl<R: Role> Client<R> {
     fn over(transport: Transport) -> Self {
         // Process-wide, so that creating a client per call does not leak a client session per call.
         static SESSIONS: LazyLock<SessionPool> = LazyLock::new(SessionPool::default);
-        let (token, sessions) = (Default::default(), SESSIONS.child());
-        Client { transport, token, key: None, sessions, watch: None, deadline: None, role: PhantomData }
+        let (token, quote, sessions) = (Default::default(), Default::default(), SESSIONS.child());
+        Client {
+            transport,
+            token,
+            quote,
+            key: None,
+            sessions,
+            watch: None,
+            deadline: None,
+            role: PhantomData,
+        }
     }
 
     /// Returns a clone whose writes use `key` instead of a generated idempotency key.
@@ -128,7 +136,10 @@ impl<R: Role> Client<R> {
 
     /// Resumes the session with this token. `None` forgets the current session without ending it.
     pub fn set_token(&self, token: Option<String>) {
-        *self.token.lock() = token.map(Arc::from);
+        let mut current = self.token.lock();
+        if current.as_deref() != token.as_deref() {
+            (*current, *self.quote.lock()) = (token.map(Arc::from), None);
+        }
     }
 
     /// Returns the URL of the preferred frontend, which the next call tries first unless it is down.
@@ -300,10 +311,9 @@ impl<R: Role> Client<R> {
     }
 
     fn set_key(&self, request: &mut Request, unique: &str) {
-        let mut key = format!("{}{unique}", request.purpose.map_or("", Purpose::prefix));
+        let key = format!("{}{unique}", request.purpose.map_or("", Purpose::prefix));
         if let Some(watch) = &self.watch {
-            key.push_str(&watch.suffix);
-            *watch.current.lock() = Some(key.clone());
+            *watch.lock() = Some(key.clone());
         }
         request.key = Some(key);
     }

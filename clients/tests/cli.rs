@@ -81,7 +81,7 @@ impl Home {
 
     async fn logged_in() -> Home {
         let home = Home::new();
-        let server = Server::playing([Step::status(201, LOGIN)]).await;
+        let server = Server::playing([Step::status(201, LOGIN), Step::ok(CART)]).await;
         let output = home.run("buyer", &server.url(), &["login", "ada", "--password", "secret"]).await;
         assert_eq!(code(&output), 0, "{}", stderr(&output));
         home
@@ -419,6 +419,17 @@ async fn buy_reads_the_card_and_prints_the_purchase() {
 }
 
 #[tokio::test]
+async fn a_login_that_could_not_show_the_cart_leaves_a_quote_that_matches_none() {
+    let home = Home::new();
+    let down = Server::playing([Step::status(201, LOGIN), Step::problem(503, "unavailable", "down")]).await;
+    let output = home.run("buyer", &down.url(), &["login", "ada", "--password", "secret"]).await;
+    assert!(code(&output) == 0 && stdout(&output).contains("See your cart before you buy"), "{output:?}");
+    let server = Server::playing([Step::problem(409, "price_changed", "no")]).await;
+    home.run_with_input("buyer", &server.url(), &["buy"], "Ada\n4111111111111111\n12/2099\n737\n").await;
+    assert!(server.seen()[0].body.ends_with(&format!(r#""quote":"0-{:032}"}}"#, 0)), "{:?}", server.seen());
+}
+
+#[tokio::test]
 async fn retried_purchase_expects_the_same_total() {
     let home = Home::logged_in().await;
     let card = "--card-name Ada --card-number 4111111111111111 --expiry 12/2099 --security-code 737";
@@ -433,7 +444,12 @@ async fn retried_purchase_expects_the_same_total() {
     assert!(tried[0].body.ends_with(r#","expected_total":"39.98"}"#), "{tried:?}");
     let bought = r#"{"purchase_id":"p-1","lines":[],"total":"39.98"}"#;
     let healthy = Server::playing([Step::status(201, bought)]).await;
-    home.run("buyer", &healthy.url(), &[&buy[..], &["--idempotency-key", key]].concat()).await;
+    home.run(
+        "buyer",
+        &healthy.url(),
+        &[&buy[..], &["--expected-total", "39.98", "--idempotency-key", key]].concat(),
+    )
+    .await;
     assert_eq!(healthy.seen().first(), tried.first());
 }
 
@@ -454,6 +470,7 @@ async fn shell_continues_after_errors() {
     let home = Home::new();
     let steps = [
         Step::status(201, LOGIN),
+        Step::ok(CART),
         Step::problem(409, "not_in_cart", "3-1 is not in the cart"),
         Step::ok(CART),
     ];
@@ -471,7 +488,7 @@ async fn shell_continues_after_errors() {
         err.contains("nonsense") && err.contains("quotation mark") && err.contains("not_in_cart"),
         "{err}"
     );
-    assert_eq!(server.seen().len(), 3, "nothing is done after `exit`");
+    assert_eq!(server.seen().len(), 4, "nothing is done after `exit`");
     let history = home.session("buyer").with_file_name("buyer-history");
     assert!(!history.exists(), "a script leaves no history");
 }

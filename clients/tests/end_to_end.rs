@@ -202,6 +202,31 @@ async fn buys(users: &Users<'_>, item: &str) {
     users.done("buyer", &["clear"]).await;
     assert_eq!(users.done("buyer", &["cart"]).await["lines"], Value::Array(Vec::new()));
     buys_in_a_shell(users, item).await;
+    buys_only_what_was_shown(users, item).await;
+}
+
+/// It leaves the price and the stock as it finds them.
+async fn buys_only_what_was_shown(users: &Users<'_>, item: &str) {
+    let buy = [&["buy"][..], &CARD].concat();
+    users.done("buyer", &["add", item]).await;
+    users.done("seller", &["price", item, "1750"]).await;
+    for _ in 0..2 {
+        let refused = users.command("buyer", &buy).output().await.unwrap();
+        let said = String::from_utf8(refused.stderr).unwrap();
+        assert!(refused.status.code() == Some(1) && said.contains("costs 1750.00 now"), "{said}");
+    }
+    users.done("seller", &["price", item, "17.50"]).await;
+
+    users.done("buyer", &["save"]).await;
+    let other = Users { state: &users.state.join("other device"), endpoints: users.endpoints.clone() };
+    other.done("buyer", &["login", "ada"]).await;
+    pay(users).await;
+    assert_eq!(other.refused("buyer", &buy).await, "saved_cart_conflict");
+    let version = other.done("buyer", &["cart"]).await["saved_version"].to_string();
+    assert_eq!(other.refused("buyer", &buy).await, "saved_cart_conflict", "another look changes nothing");
+    other.done("buyer", &["save", "--expected-version", &version]).await;
+    pay(&other).await;
+    users.done("seller", &["units", item, "2"]).await;
 }
 
 /// Buys one unit. The script repeats `buy` in case of declines; after a success the rest find an empty cart.

@@ -12,10 +12,10 @@ use nix::pty::{Winsize, openpty};
 
 const LOGIN: &str = r#"{"token":"t-9","buyer_id":7,"idle_timeout_s":300}"#;
 const CART: &str = r#"{"lines":[{"item_id":"3-17","name":"Lamp","price":"19.99","quantity":2,"available":5}],
-    "total":"39.98","saved_version":4}"#;
+    "total":"39.98","saved_version":4,"quote":"4-0123456789abcdef0123456789abcdef"}"#;
 const BOUGHT: &str = r#"{"purchase_id":"p-1","lines":[{"item_id":"3-17","name":"Lamp","seller_id":12,"price":"19.99","quantity":2}],
     "total":"39.98"}"#;
-const EXPECTED: &str = r#""expected_total":"39.98","expected_lines":[{"item_id":"3-17","quantity":2}],"expected_saved_version":4"#;
+const EXPECTED: &str = r#""quote":"4-0123456789abcdef0123456789abcdef""#;
 /// Generous: the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -95,6 +95,7 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
     let server = Server::playing([
         Step::status(201, LOGIN),
         Step::ok(CART),
+        Step::ok(CART),
         Step::ok(r#"{"thumbs_up":0,"thumbs_down":1}"#),
         Step::ok(CART),
         Step::status(201, BOUGHT),
@@ -156,12 +157,12 @@ async fn the_shell_prompts_completes_and_remembers_no_secrets() {
 
     let bodies: Vec<String> = server.seen().into_iter().map(|seen| seen.body).collect();
     assert!(
-        bodies[0].contains("s3cret") && bodies[4..6].iter().all(|body| body.contains("4111111111111111")),
+        bodies[0].contains("s3cret") && bodies[5..7].iter().all(|body| body.contains("4111111111111111")),
         "{bodies:?}"
     );
-    assert_eq!(bodies[2], r#"{"vote":"down"}"#);
+    assert_eq!(bodies[3], r#"{"vote":"down"}"#);
     let expects = |body: &String| body.contains(EXPECTED);
-    assert_eq!((expects(&bodies[4]), expects(&bodies[5])), (true, false), "it was shown once: {bodies:?}");
+    assert_eq!((expects(&bodies[5]), expects(&bodies[6])), (true, false), "it was shown once: {bodies:?}");
     let history = std::fs::read_to_string(state.path().join("agora/buyer-history")).unwrap();
     for line in ["login ada", "cart", "feedback 3-17 down", "buyer buy", "exit"] {
         assert!(history.lines().any(|kept| kept.trim_end() == line), "no {line:?} in {history}");
@@ -194,7 +195,16 @@ async fn an_interrupt_ends_a_call_and_not_the_shell() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_of_an_interrupted_purchase_repeats_it_for_the_cart_that_was_shown() {
-    let (server, state) = (Server::playing([Step::ok(CART), Step::Hang]).await, tempfile::tempdir().unwrap());
+    let steps = [
+        Step::status(201, LOGIN),
+        Step::ok(r#"{"lines":[],"total":"0.00","saved_version":0}"#),
+        Step::ok(CART),
+        Step::Hang,
+    ];
+    let (server, state) = (Server::playing(steps).await, tempfile::tempdir().unwrap());
+    let mut login = Command::new(env!("CARGO_BIN_EXE_buyer"));
+    login.args(["login", "ada", "--password", "secret"]).env_clear().env("AGORA_BUYER_SERVERS", server.url());
+    Terminal::running(login, state.path()).ends();
     let buy = |more: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_buyer"));
         command.args([
@@ -213,7 +223,7 @@ async fn the_key_of_an_interrupted_purchase_repeats_it_for_the_cart_that_was_sho
         terminal
     };
     let mut first = buy(&[]);
-    while server.seen().len() < 2 {
+    while server.seen().len() < 4 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let pid = nix::unistd::Pid::from_raw(first.child.id().try_into().unwrap());
@@ -224,7 +234,7 @@ async fn the_key_of_an_interrupted_purchase_repeats_it_for_the_cart_that_was_sho
     server.go_on_with(Step::status(201, BOUGHT));
     buy(&["--idempotency-key", key]).ends();
     let seen = server.seen();
-    let (sent, again) = (&seen[1], seen.last().unwrap());
+    let (sent, again) = (&seen[3], seen.last().unwrap());
     assert!(sent.body.contains(EXPECTED), "{}", sent.body);
     assert_eq!((&again.key, &again.body), (&sent.key, &sent.body));
 }

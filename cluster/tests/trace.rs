@@ -78,7 +78,7 @@ async fn a_trace_has_a_purchase_and_a_killed_leaders_last_messages_and_nothing_p
     assert!(has(&routine, "customer", "Heartbeat") && !has(&steps, "", "Heartbeat"));
     for (from, kinds) in [
         ("client", "POST"),
-        ("buyer", "Reserve AuthorizePayment CommitReservation Response"),
+        ("buyer", "ReserveQuoted AuthorizePayment CommitReservation Response"),
         ("customer", "Sequence Fsync Ack Commit Response"),
         ("product", "Append AppendReply PreVote Vote VoteReply Fsync Commit Down"),
         ("financial", "Fsync Commit Response"),

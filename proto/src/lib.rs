@@ -107,6 +107,7 @@ pub mod keyword;
 pub mod limits;
 mod money;
 mod purpose;
+pub mod quote;
 pub mod shop;
 mod silence;
 pub mod soap;

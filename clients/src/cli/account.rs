@@ -95,14 +95,15 @@ pub(super) async fn run<P: Program>(
         AccountCall::Login { username, password } => {
             let (session, mut servers) = client.open_session(&username, &password, None).await?;
             servers.extend(client.servers().map(str::to_owned));
+            let cart = P::after_login(client).await;
             let stored = StoredSession {
                 username,
                 user_id: session.user_id,
                 token: session.token,
                 servers: servers.into_iter().collect(),
+                quote: client.quote.lock().map(|quote| quote.to_string()),
             };
             file.save(&stored)?;
-            let cart = if role == "buyer" { " The session starts with your saved cart, if any." } else { "" };
             let human = format!("Logged in as {} ({role} {}).{cart}", stored.username, stored.user_id);
             let id = format!("{role}_id");
             Output::new(

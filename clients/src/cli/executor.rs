@@ -32,15 +32,9 @@ pub(super) enum Invocation<C> {
 /// Where a call's idempotency key comes from.
 enum Key<'a> {
     Given(&'a str),
-    New {
-        suffix: String,
-    },
+    New,
     /// The command makes many calls, under keys of its own.
     Bulk,
-}
-
-impl Key<'_> {
-    const NEW: Self = Key::New { suffix: String::new() };
 }
 
 pub(super) struct Executor<P: Program> {
@@ -112,30 +106,25 @@ impl<P: Program> Executor<P> {
                 let is_write = call.is_write();
                 loop {
                     let run = async |client| account::run(&client, call.clone(), &self.file).await;
-                    match self.call(run, given.map_or(Key::NEW, Key::Given), is_write) {
+                    match self.call(run, given.map_or(Key::New, Key::Given), is_write) {
                         Err(error) if prompts && call.prompt_again(&error)? => {}
                         output => break (output, is_write),
                     }
                 }
             }
             Invocation::Call(mut command) => {
-                let key = match given {
+                match given {
                     // No preview: a retry refers to the cart of the original call.
-                    Some(key) => Key::Given(P::restore_from_key(&mut command, key)?),
-                    None => {
-                        self.show_preview(&mut command)?;
-                        Key::New { suffix: P::key_suffix(&command).sent }
-                    }
-                };
-                let only_shown = P::key_suffix(&command).only_shown;
+                    Some(_) => P::for_retry(&mut command),
+                    None => self.show_preview(&command)?,
+                }
                 if per_call.json {
                     P::for_json(&mut command);
                 }
-                let key = if P::is_bulk(&command) { Key::Bulk } else { key };
+                let key = if P::is_bulk(&command) { Key::Bulk } else { given.map_or(Key::New, Key::Given) };
                 let command = P::prepare(command)?;
                 let is_write = P::is_write(&command);
-                let output = self.call(async |client| P::run(&client, command).await, key, is_write);
-                (output.map_err(|error| error.append_to_key(&only_shown)), is_write)
+                (self.call(async |client| P::run(&client, command).await, key, is_write), is_write)
             }
         };
         if matches!(output, Ok(_) | Err(CliError::Call(Error::Refused { .. }))) {
@@ -168,10 +157,10 @@ impl<P: Program> Executor<P> {
         Ok(output.json)
     }
 
-    fn show_preview(&self, command: &mut P::Command) -> Result<(), CliError> {
+    fn show_preview(&self, command: &P::Command) -> Result<(), CliError> {
         if std::io::stdin().is_terminal() {
             let first = async |client| P::preview(&client, command).await;
-            if let Some(output) = self.call(first, Key::NEW, false)? {
+            if let Some(output) = self.call(first, Key::New, false)? {
                 note(&output.human);
             }
         }
@@ -188,17 +177,15 @@ impl<P: Program> Executor<P> {
         let stranger =
             |it: &StoredSession| self.client.servers().find(|url| !it.servers.iter().any(|own| own == url));
         let stranger = session.as_ref().and_then(stranger);
-        self.client.set_token(session.filter(|_| stranger.is_none()).map(|session| session.token));
+        let (token, quote) = session.filter(|_| stranger.is_none()).map(|it| (it.token, it.quote)).unzip();
+        self.client.set_token(token);
+        *self.client.quote.lock() = quote.flatten().map(|quote| quote.parse().unwrap_or_default());
         let last_call = LastCall::beside(&self.file, &P::METADATA);
         let sessions = is_write.then(|| last_call.take()).flatten().unwrap_or_default();
         let is_bulk = matches!(key, Key::Bulk);
         let (client, watch) = match key {
-            Key::Bulk => (self.client.clone(), KeyWatch::default()),
-            Key::Given(key) => (
-                self.client.with_key(key),
-                KeyWatch { current: Some(key.to_owned()).into(), ..KeyWatch::default() },
-            ),
-            Key::New { suffix } => (self.client.clone(), KeyWatch { suffix, ..KeyWatch::default() }),
+            Key::Given(key) => (self.client.with_key(key), KeyWatch::new(Some(key.to_owned()))),
+            Key::New | Key::Bulk => (self.client.clone(), KeyWatch::default()),
         };
         let watch = Arc::new(watch);
         let client = client.with_sessions(sessions.clone(), Arc::clone(&watch));
@@ -208,12 +195,14 @@ impl<P: Program> Executor<P> {
                 // Install the Ctrl-C handler before sending, or the process could die without printing the
                 // key.
                 biased;
-                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.current.lock().take().filter(|_| is_write) }),
+                _ = tokio::signal::ctrl_c() => Err(CliError::Interrupted { key: watch.lock().take().filter(|_| is_write) }),
                 outcome = call(client) => outcome,
                 never = notify_if_slow(), if !is_bulk => match never {},
             }
         });
         last_call.save(&sessions);
+        // If the file keeps an older quote, a purchase is refused. That must not mask this call's outcome.
+        drop(self.file.note_quote(self.client.token(), self.client.quote.lock().map(|it| it.to_string())));
         // Stays set after an interrupt: the `exit_on_interrupt` task may see the signal late, and must not
         // exit before the error is printed.
         self.in_call.store(matches!(outcome, Err(CliError::Interrupted { .. })), Ordering::SeqCst);

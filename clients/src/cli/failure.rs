@@ -3,7 +3,7 @@
 use agora_catalog::Problem;
 use serde_json::json;
 
-use crate::{Error, Failure};
+use crate::Error;
 
 pub(super) const DONE: u8 = 0;
 /// The server refused the call.
@@ -72,20 +72,6 @@ impl CliError {
             CliError::Interrupted { key } => key.as_deref(),
             _ => None,
         }
-    }
-
-    /// Lengthens the idempotency key, if there is one.
-    pub fn append_to_key(mut self, suffix: &str) -> Self {
-        if let CliError::Call(
-            Error::OutcomeUnknown(Failure { key: Some(key), .. })
-            | Error::Unavailable(Failure { key: Some(key), .. })
-            | Error::Refused { repeated: Some(key), .. },
-        )
-        | CliError::Interrupted { key: Some(key) } = &mut self
-        {
-            key.push_str(suffix);
-        }
-        self
     }
 
     pub fn json(&self) -> serde_json::Value {

@@ -26,35 +26,22 @@ impl Metadata {
     }
 }
 
-/// What follows the unique part of a generated idempotency key.
-#[derive(Default)]
-pub(super) struct KeySuffix {
-    pub sent: String,
-    /// This follows it in the key that the user is told to retry with.
-    pub only_shown: String,
-}
-
 /// A role that has a CLI.
 pub(super) trait Program: Role {
     /// The role's own commands. Account commands are shared.
     type Command: Subcommand;
     const METADATA: Metadata;
 
-    /// Fetches output to show before prompting, and may make the command conditional on it.
-    async fn preview(
-        _client: &Client<Self>,
-        _command: &mut Self::Command,
-    ) -> Result<Option<Output>, CliError> {
+    /// What a login says besides who is logged in.
+    async fn after_login(_client: &Client<Self>) -> String {
+        String::new()
+    }
+    /// Fetches output to show before prompting.
+    async fn preview(_client: &Client<Self>, _command: &Self::Command) -> Result<Option<Output>, CliError> {
         Ok(None)
     }
-    /// The suffix for a generated idempotency key.
-    fn key_suffix(_command: &Self::Command) -> KeySuffix {
-        KeySuffix::default()
-    }
-    /// Restores the arguments that [`Self::key_suffix`] encoded, for a retry. Returns the key to send.
-    fn restore_from_key<'a>(_command: &mut Self::Command, key: &'a str) -> Result<&'a str, CliError> {
-        Ok(key)
-    }
+    /// Adapts the command to `--idempotency-key`.
+    fn for_retry(_command: &mut Self::Command) {}
     /// Prompts for or reads missing input, so that [`Self::run`] waits only for servers.
     fn prepare(command: Self::Command) -> Result<Self::Command, CliError> {
         Ok(command)

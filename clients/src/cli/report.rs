@@ -142,8 +142,8 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
         "insufficient_stock" if name == "buyer" => "See how many units are on sale: agora buyer item ITEM_ID".to_owned(),
         "insufficient_stock" => "See how many units are on sale: agora seller items".to_owned(),
         "saved_cart_conflict" => {
-            "The saved cart has changed, or a payment of yours is in progress: before you buy again, wait a moment and see \
-             `agora buyer purchases`. To save over it, run `agora buyer save --expected-version N` with the version that \
+            "Another session has changed or bought the saved cart, or is paying: see `agora buyer purchases`. To take \
+             the saved cart, log in again. To keep this one, run `agora buyer save --expected-version N` with the version that \
              `agora buyer cart` shows."
                 .to_owned()
         }
@@ -157,8 +157,7 @@ fn refusal(code: &str, field: Option<&str>, name: &str) -> Option<String> {
         }
         "purchase_required" => "This marketplace takes feedback only on items that you bought.".to_owned(),
         "purchase_failed" => "Nothing was bought, and the cart is unchanged. Try again later, without --idempotency-key.".to_owned(),
-        "cart_changed" => "To see the cart as it is now and pay for that, buy again without --idempotency-key.".to_owned(),
-        "price_changed" => "The cart is unchanged. Check the new total, then buy again: agora buyer cart".to_owned(),
+        "price_changed" => "See the cart as it is now, then buy again: agora buyer cart".to_owned(),
         "payment_declined" => "Nothing was bought, and the cart is unchanged. Try again, or use another card.".to_owned(),
         "wrong_role" => format!(
             "Is the server one of the marketplace's {name} frontends? See --server. If it is, log in as a {name}: agora {name} login USERNAME"

@@ -22,6 +22,9 @@ pub(super) struct StoredSession {
     /// Who may see the token: the frontends that were given at login, and those that the cluster named.
     #[serde(default)]
     pub servers: Vec<String>,
+    /// The quote of the cart that was last shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quote: Option<String>,
 }
 
 pub(super) struct SessionFile {
@@ -85,9 +88,21 @@ impl SessionFile {
         self.try_save(session).map_err(|error| self.error("can't be written", &error))
     }
 
+    /// Records the quote of this token's session. Keeps the file if another process has since stored its own.
+    pub fn note_quote(&self, token: Option<String>, quote: Option<String>) -> Result<(), CliError> {
+        let changed = self.current().filter(|it| Some(&it.token) == token.as_ref() && it.quote != quote);
+        let Some(session) = changed.map(|it| StoredSession { quote, ..it }) else { return Ok(()) };
+        self.current.replace(Some(session.clone()));
+        if self.stored_token()? == token { self.save(&session) } else { Ok(()) }
+    }
+
+    fn stored_token(&self) -> Result<Option<String>, CliError> {
+        Ok(self.read()?.map(|session| session.token))
+    }
+
     /// Forgets this process's session. Keeps the file if another process has since stored its own.
     pub fn forget(&self) -> Result<(), CliError> {
-        if self.current.take() != self.read()? {
+        if self.current.take().map(|session| session.token) != self.stored_token()? {
             return Ok(());
         }
         match fs::remove_file(&self.path) {
@@ -162,7 +177,7 @@ mod tests {
 
     fn ada() -> StoredSession {
         let servers = vec!["http://127.0.0.1:8201".into()];
-        StoredSession { username: "ada".into(), user_id: 7, token: "secret".into(), servers }
+        StoredSession { username: "ada".into(), user_id: 7, token: "secret".into(), servers, quote: None }
     }
 
     #[test]
@@ -189,6 +204,7 @@ mod tests {
         here.save(&ada()).unwrap();
         SessionFile::at(path.clone()).unwrap().save(&bert()).unwrap();
         assert!(here.current() == Some(ada()));
+        here.note_quote(Some(ada().token), Some("1-0".into())).unwrap();
         here.forget().unwrap();
         assert!(here.current().is_none() && SessionFile::at(path).unwrap().current() == Some(bert()));
     }

@@ -63,6 +63,14 @@ pub struct SavedCart {
     pub saved_version: u64,
 }
 
+/// A cart as a frontend sends it.
+#[derive(Deserialize)]
+pub(crate) struct Quoted<T> {
+    pub quote: Option<String>,
+    #[serde(flatten)]
+    pub cart: T,
+}
+
 #[derive(Serialize)]
 pub(crate) struct ItemUnits {
     #[serde(with = "text")]
@@ -76,7 +84,7 @@ pub(crate) struct SaveCart {
     pub expected_version: Option<u64>,
 }
 
-/// A [`Cart`] whose lines have their items' titles.
+/// A [`Cart`] whose lines have their items' titles and conditions.
 #[cfg(feature = "cli")]
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TitledCart {
@@ -87,17 +95,12 @@ pub(crate) struct TitledCart {
 }
 
 #[cfg(feature = "cli")]
-impl From<TitledCart> for Cart {
-    fn from(TitledCart { lines, total, saved_version }: TitledCart) -> Self {
-        Cart { lines: lines.into_iter().map(|titled| titled.line).collect(), total, saved_version }
-    }
-}
-
-#[cfg(feature = "cli")]
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TitledLine {
     #[serde(flatten)]
     pub line: CartLine,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<super::Condition>,
 }

@@ -20,7 +20,7 @@ pub(crate) use cart::TitledCart;
 #[cfg(feature = "cli")]
 pub(crate) use cart::TitledLine;
 pub use cart::{Cart, CartLine, Expected, SavedCart};
-pub(crate) use cart::{ItemUnits, SaveCart};
+pub(crate) use cart::{ItemUnits, Quoted, SaveCart};
 pub use details::{Category, CategoryPage, DetailedItem, DetailedItemPage, DetailsEdit};
 pub(crate) use details::{Uncategorized, WithDetails};
 pub use event::{Event, EventKind, EventPage, EventStart};

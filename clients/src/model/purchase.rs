@@ -31,6 +31,8 @@ impl fmt::Debug for Card {
 pub(crate) struct MakePurchase<'a> {
     pub card: &'a Card,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub quote: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_total: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_lines: Option<Vec<ItemUnits>>,

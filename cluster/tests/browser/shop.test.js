@@ -188,6 +188,17 @@ test("an item that another tab swapped for one of the same price is shown before
   assert.equal((await purchases())[0].lines[0].item_id, other);
 });
 
+test("an item that was renamed and set to used is shown before it is paid for", async (t) => {
+  const { page, seller, id, purchases } = await atCheckout(t);
+  await seller.call("PATCH", `/items/${id}`, { name: "Shade", condition: "used" });
+  await pay(page);
+  await see(page, "Your cart changed");
+  await see(page, "2 × Shade (used)");
+  assert.deepEqual(await purchases(), []);
+  await press(page, "Pay $49.80");
+  await see(page, "You paid $49.80");
+});
+
 test("a tab does not send another tab's key for a cart of its own", async (t) => {
   const checkout = await atCheckout(t);
   const { page, seller, purchases, distinct } = checkout;

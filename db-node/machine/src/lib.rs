@@ -32,7 +32,7 @@ pub use history::{
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode, merge_by_key};
 pub use state_machine::{Malformed, StateMachine};
-pub use system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, REPAIRS};
+pub use system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, QUOTES, REPAIRS};
 pub use system::repair::{GRANT_LASTS, repair_command};
 pub use system::shop::shop_command;
 pub use system::{

@@ -3,7 +3,7 @@
 use agora_machine::OnFullDisk::{Refused, Runs};
 use agora_machine::Reads::{History, Memory};
 use agora_machine::Sender::Frontend;
-use agora_machine::{CommandRow, EDITS, FIRST_CLUSTER_VERSION as FIRST, ORDERS, QueryRow};
+use agora_machine::{CommandRow, EDITS, FIRST_CLUSTER_VERSION as FIRST, ORDERS, QUOTES, QueryRow};
 use agora_proto::common::Role::{Buyer, Seller};
 use agora_proto::v1::product::{command, query};
 
@@ -43,6 +43,10 @@ pub fn command_row(command: &command::Body) -> CommandRow<Dedup> {
             (ORDERS, Frontend, Memory, Refused, Key(seller(it.item.as_ref().map(|item| item.seller_id))))
         }
         ReturnLine(_) => (ORDERS, Frontend, History, Runs, Inherent(ANONYMOUS)),
+        ReserveQuoted(it) => {
+            let buyer = it.reserve.as_ref().map_or(ANONYMOUS, |it| Buyer.owner(it.buyer_id));
+            (QUOTES, Frontend, History, Runs, Inherent(buyer))
+        }
     };
     CommandRow { since, sender, reads, on_full_disk, dedup }
 }

@@ -204,8 +204,9 @@ impl ProductDb {
             Request::UpdateUnits { seller, item, delta } => self.update_units(*seller, *item, *delta),
             Request::Remove { seller, item } => self.remove_item(*seller, *item),
             Request::Feedback { buyer, item, vote } => self.give_feedback(*buyer, *item, *vote),
-            Request::Reserve { id, buyer, lines } => {
-                return self.reserve(now, *id, *buyer, lines).map(|body| self.reserved(*id, body));
+            Request::Reserve { id, buyer, lines, terms } => {
+                let held = self.reserve(now, *id, *buyer, lines, terms.as_deref());
+                return held.map(|body| self.reserved(*id, body));
             }
             Request::Commit { id, authorization_id } => {
                 return self.commit_reservation(now, *id, authorization_id).map(|it| self.reserved(*id, it));

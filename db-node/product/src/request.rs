@@ -6,8 +6,9 @@ use agora_proto::common::{Idempotency, ItemId};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::v1::product::{
     ChangePrice, Command, EditDescribedItem, EditItem, GiveFeedback, Query, RegisterDescribedItem,
-    RegisterItem, ReserveLine, UpdateUnits, command, query,
+    RegisterItem, Reserve, ReserveLine, UpdateUnits, command, query,
 };
+use bytes::Bytes;
 
 use crate::calls::{Dedup, command_row};
 use crate::rows::item::ItemKey;
@@ -26,7 +27,7 @@ pub enum Request {
     UpdateUnits { seller: u64, item: ItemKey, delta: i64 },
     Remove { seller: u64, item: ItemKey },
     Feedback { buyer: u64, item: ItemKey, vote: i32 },
-    Reserve { id: PurchaseId, buyer: u64, lines: Vec<ReserveLine> },
+    Reserve { id: PurchaseId, buyer: u64, lines: Vec<ReserveLine>, terms: Option<Bytes> },
     Commit { id: PurchaseId, authorization_id: String },
     Release(PurchaseId),
     ForgetSold(Vec<PurchaseId>),
@@ -72,11 +73,8 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
         command::Body::GiveFeedback(GiveFeedback { buyer_id, item, vote }) => {
             Request::Feedback { buyer: buyer_id, item: some_item(item)?, vote }
         }
-        command::Body::Reserve(reserve) => Request::Reserve {
-            id: purchase_id(&reserve.purchase_id)?,
-            buyer: reserve.buyer_id,
-            lines: reserve.lines,
-        },
+        command::Body::Reserve(it) => reserve(it, None)?,
+        command::Body::ReserveQuoted(it) => reserve(it.reserve.unwrap_or_default(), Some(it.terms))?,
         command::Body::CommitReservation(commit) => Request::Commit {
             id: purchase_id(&commit.purchase_id)?,
             authorization_id: commit.authorization_id,
@@ -103,6 +101,10 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
             returned: Return { seller: line.seller_id, restocked: line.restocked },
         },
     })
+}
+
+fn reserve(it: Reserve, terms: Option<Bytes>) -> Result<Request, Malformed> {
+    Ok(Request::Reserve { id: purchase_id(&it.purchase_id)?, buyer: it.buyer_id, lines: it.lines, terms })
 }
 
 pub fn query(bytes: &[u8]) -> Result<query::Body, Malformed> {

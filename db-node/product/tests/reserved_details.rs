@@ -1,7 +1,9 @@
 //! A reservation keeps the SKU, title and image of its lines.
 
 use agora_machine::{StateMachine, Timestamp};
+use agora_proto::common::Code;
 use agora_proto::limits::RESERVATION_KEPT;
+use agora_proto::quote::{QuotedLine, terms};
 use agora_proto::v1::product::command::Body as Described;
 use agora_proto::v1::product::*;
 use prost::Message;
@@ -83,4 +85,36 @@ fn nothing_is_written_that_an_earlier_release_could_not_open() {
     shop.now += RESERVATION_KEPT.as_millis() as u64;
     shop.sweep();
     assert!(shop.db.take_changes().encoded().iter().all(|change| change.key[0] != TABLE));
+}
+
+#[test]
+fn a_quote_is_checked_from_version_13_and_only_before_the_stock_is_held() {
+    let quoted = |shop: &mut Shop, terms: [u8; 16]| {
+        let command::Body::Reserve(reserve) = reserve(1) else { unreachable!() };
+        let body = command::Body::ReserveQuoted(ReserveQuoted {
+            reserve: Some(reserve),
+            terms: terms.to_vec().into(),
+        });
+        let response = shop.db.apply(Timestamp(shop.now), &Command::from(body).encode_to_vec());
+        match Response::decode(response).unwrap().body {
+            Some(response::Body::Refusal(refusal)) => Some(refusal.code()),
+            _ => None,
+        }
+    };
+    let (item, details) = (shoe(), coat());
+    let coat = QuotedLine {
+        item: id(7, 1),
+        quantity: 1,
+        price_cents: item.price_cents,
+        condition: item.condition(),
+        name: &item.name,
+        title: &details.title,
+        image_url: &details.image_url,
+    };
+    let plain = QuotedLine { item: id(7, 2), name: "Plain", title: "", image_url: "", ..coat };
+    assert_eq!(quoted(&mut shop(12), terms([coat, plain])), Some(Code::Unavailable));
+    let mut shop = shop(13);
+    assert_eq!(quoted(&mut shop, terms([coat])), Some(Code::PriceChanged));
+    assert_eq!(quoted(&mut shop, terms([coat, plain])), None);
+    assert_eq!(quoted(&mut shop, terms([coat])), None, "a retry");
 }

@@ -16,7 +16,7 @@
 //! - Abort requires a release. If the card may have been charged, the purchase owes a void until the
 //!   financial service confirms one. Every approved payment thus ends as a completed purchase or is voided.
 //! - Begin fixes the lines. It checks the expected lines and the saved cart's version in the same command.
-//! - The reservation fixes the total. If it differs from the expected total, no payment is requested.
+//! - The reservation checks the quote, and fixes the total. If either is not as expected, no payment is requested.
 //! - A completed purchase id stays completed, even after its key expires: see `docs/guarantees.md`.
 //!
 //! A transient failure aborts the purchase with `unavailable`. That response is not final: a retry with the
@@ -125,7 +125,9 @@ async fn send(
     begin: BeginPurchase,
 ) -> Result<customer::response::Body, Failure> {
     let begin = BeginOrder { purchase: Some(begin), ship_to: order.ship_to.clone() };
-    let checkout = Checkout { order: Some(begin), ..preconditions(order) };
+    let quoted = order.quote.map(|quote| quote.saved_version).filter(|version| *version > 0);
+    let expected_saved_version = order.expected_saved_version.or(quoted);
+    let checkout = Checkout { order: Some(begin), expected_saved_version, ..preconditions(order) };
     context.execute_as(&order.caller, keyed, customer::command::Body::Checkout(checkout)).await
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use agora_db_client::Store;
 use agora_proto::Cents;
 use agora_proto::common::{Code, Refusal};
+use agora_proto::quote::Quote;
 use agora_proto::v1::customer::{self, Address, CartLines};
 use agora_proto::v1::product::ReservationState;
 use futures::FutureExt;
@@ -30,6 +31,9 @@ pub struct Order {
     pub card: Card,
     /// Why a purchase can only be resumed and not begun, such as an expired card.
     pub obstacle: Option<Problem>,
+    /// What the buyer saw. It is no part of the fingerprint: a retry resumes a purchase that was agreed to already, and
+    /// its sender may have seen the cart since.
+    pub quote: Option<Quote>,
     /// If set, the total must match exactly.
     pub expected_total: Option<Cents>,
     /// If set, the cart must have exactly these. They are sorted, so that their order is no part of the fingerprint.
@@ -98,7 +102,7 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
     let unless_lost = |charge| {
         if context.view.at_least(Store::Product).generation == 0 { charge } else { Charge::Possible }
     };
-    let (reservation, details) = match steps.reserve(purchase, cutoff).await {
+    let (reservation, details) = match steps.reserve(purchase, order.quote, cutoff).await {
         Ok(reserved) => reserved,
         // An earlier run or a finisher released the reservation, but did not record the abort.
         Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseConflict => {

@@ -4,9 +4,11 @@ use std::time::{Duration, Instant};
 
 use agora_proto::Cents;
 use agora_proto::common::Refusal;
+use agora_proto::quote::Quote;
 use agora_proto::v1::customer::{self, AbortPurchase, LineDetails, PurchaseState, SettlePurchase};
 use agora_proto::v1::product::{
-    self, CommitReservation, Details, ReleaseReservation, Reservation, ReservationState, Reserve, ReserveLine,
+    self, CommitReservation, Details, ReleaseReservation, Reservation, ReservationState, Reserve,
+    ReserveLine, ReserveQuoted,
 };
 use agora_runtime::crash;
 use bytes::Bytes;
@@ -81,19 +83,24 @@ impl Steps {
         id_text(&self.id)
     }
 
-    /// Holds the stock and fixes its prices.
+    /// Holds the stock and fixes its prices, if the lines are as quoted.
     pub async fn reserve(
         &self,
         purchase: &customer::Purchase,
+        quote: Option<Quote>,
         deadline: Instant,
     ) -> Result<Reserved, Failure> {
         let lines =
             purchase.lines.iter().map(|line| ReserveLine { item: line.item, quantity: line.quantity });
-        let command = product::command::Body::Reserve(Reserve {
-            purchase_id: self.id.clone(),
-            buyer_id: purchase.buyer_id,
-            lines: lines.collect(),
-        });
+        let reserve =
+            Reserve { purchase_id: self.id.clone(), buyer_id: purchase.buyer_id, lines: lines.collect() };
+        let command = match quote {
+            Some(Quote { terms, .. }) => product::command::Body::ReserveQuoted(ReserveQuoted {
+                reserve: Some(reserve),
+                terms: Bytes::copy_from_slice(&terms),
+            }),
+            None => product::command::Body::Reserve(reserve),
+        };
         self.product(command, deadline, "reserved").await
     }
 

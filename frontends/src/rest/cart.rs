@@ -6,8 +6,9 @@ use std::pin::pin;
 
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
+use agora_proto::quote::{self, Quote, QuotedLine};
 use agora_proto::v1::customer::{self, AddToCart, ClearCart, GetCart, RemoveFromCart, command};
-use agora_proto::v1::product::DescribedItem;
+use agora_proto::v1::product::{self, DescribedItem};
 use axum::Json;
 use axum::http::StatusCode;
 use futures::future::{Either, maybe_done, select};
@@ -25,6 +26,7 @@ use crate::rest::items::lookup;
 use crate::rest::path::PathId;
 use crate::rest::query::{NoQuery, RawQuery, number};
 use crate::rest::search;
+use crate::rest::types::CONDITIONS;
 
 /// Shown for a removed item, whose name is no longer stored.
 const REMOVED_ITEM_NAME: &str = "(no longer available)";
@@ -39,6 +41,8 @@ pub struct Cart {
     pub total: String,
     /// The version of the saved cart, or 0 if none was saved.
     pub saved_version: u64,
+    /// Stands for all that this cart shows, but for the stock. Send it with the purchase.
+    pub quote: String,
 }
 
 /// An item in a cart.
@@ -49,6 +53,10 @@ pub struct CartLine {
     pub item_id: String,
     /// The item's name; "(no longer available)" if it was taken off sale.
     pub name: String,
+    /// `new` or `used`; absent if it was taken off sale.
+    #[schema(nullable = false, example = "new")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<&'static str>,
     /// The price of a unit now; "0.00" if it was taken off sale.
     #[schema(example = "12.34")]
     pub price: String,
@@ -252,33 +260,47 @@ fn id_of(found: &DescribedItem) -> Option<ItemId> {
 }
 
 fn join(cart: customer::Cart, items: Vec<DescribedItem>) -> Cart {
-    let mut items: HashMap<ItemId, DescribedItem> =
+    let items: HashMap<ItemId, DescribedItem> =
         items.into_iter().filter_map(|item| Some((id_of(&item)?, item))).collect();
-    let mut total = Cents(0);
-    let lines = cart.lines.into_iter().map(|line| {
+    let removed = product::Item { name: REMOVED_ITEM_NAME.into(), ..product::Item::default() };
+    let no_details = product::Details::default();
+    let shown = Vec::from_iter(cart.lines.iter().map(|line| {
         let id = line.item.unwrap_or_default();
-        let DescribedItem { item, details, .. } = items.remove(&id).unwrap_or_default();
-        let (item, details) = (item.as_ref(), details.unwrap_or_default());
-        let price = item.map_or(Cents(0), |item| Cents(item.price_cents));
-        total.0 = total.0.saturating_add(price.0.saturating_mul(line.quantity.into()));
-        CartLine {
-            item_id: id.to_string(),
-            name: item.map_or_else(|| REMOVED_ITEM_NAME.to_owned(), |item| item.name.clone()),
-            price: price.to_string(),
+        let found = items.get(&id);
+        let item = found.and_then(|it| it.item.as_ref()).unwrap_or(&removed);
+        let details = found.and_then(|it| it.details.as_ref()).unwrap_or(&no_details);
+        let quoted = QuotedLine {
+            item: id,
             quantity: line.quantity,
-            available: item.map_or(0, |item| item.quantity),
-            title: details.title,
-            image_url: details.image_url,
-        }
+            price_cents: item.price_cents,
+            condition: item.condition(),
+            name: &item.name,
+            title: &details.title,
+            image_url: &details.image_url,
+        };
+        (quoted, item.quantity)
+    }));
+    let amounts = shown.iter().map(|(line, _)| line.price_cents.saturating_mul(line.quantity.into()));
+    let total = Cents(amounts.fold(0, u64::saturating_add)).to_string();
+    let quote = Quote {
+        saved_version: if shown.is_empty() { 0 } else { cart.saved_version },
+        terms: quote::terms(shown.iter().map(|(line, _)| *line)),
+    };
+    let lines = shown.into_iter().map(|(line, available)| CartLine {
+        item_id: line.item.to_string(),
+        name: line.name.into(),
+        condition: CONDITIONS.iter().find(|(_, it)| *it == line.condition).map(|(name, _)| *name),
+        price: Cents(line.price_cents).to_string(),
+        quantity: line.quantity,
+        available,
+        title: line.title.into(),
+        image_url: line.image_url.into(),
     });
-    let lines = lines.collect();
-    Cart { lines, total: total.to_string(), saved_version: cart.saved_version }
+    Cart { lines: lines.collect(), total, saved_version: cart.saved_version, quote: quote.to_string() }
 }
 
 #[cfg(test)]
 mod tests {
-    use agora_proto::v1::product;
-
     use super::*;
 
     #[test]
@@ -293,17 +315,16 @@ mod tests {
             quantity: 7,
             ..Default::default()
         };
-        let shown =
-            serde_json::to_value(join(cart, vec![DescribedItem { item: Some(lamp), ..Default::default() }]))
-                .unwrap();
+        let shown = join(cart, vec![DescribedItem { item: Some(lamp), ..Default::default() }]);
+        assert!(shown.quote.starts_with("4-"));
         assert_eq!(
-            shown,
+            serde_json::to_value(&shown).unwrap(),
             serde_json::json!({
                 "lines": [
                     {"item_id": "3-1", "name": "Lamp", "price": "12.50", "quantity": 2, "available": 7},
                     {"item_id": "3-2", "name": "(no longer available)", "price": "0.00", "quantity": 5, "available": 0},
                 ],
-                "total": "25.00", "saved_version": 4,
+                "total": "25.00", "saved_version": 4, "quote": shown.quote,
             })
         );
     }

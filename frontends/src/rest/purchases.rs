@@ -2,10 +2,11 @@
 
 use agora_proto::Cents;
 use agora_proto::card::Month;
+use agora_proto::quote::Quote;
 use agora_proto::v1::customer::{self, CartLines, LineDetails, ListPurchases, OrderPage, PurchaseCursor};
 use axum::Json;
 use axum::http::StatusCode;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
@@ -32,6 +33,10 @@ pub struct Payment {
     #[serde(deserialize_with = "fields::object")]
     #[schema(value_type = PaymentCard)]
     card: Fields,
+    /// The cart's `quote`: buy only what that cart showed. If omitted, the cart is bought as it is now.
+    #[schema(value_type = Option<String>, pattern = "^[0-9]{1,19}-[0-9a-f]{32}$")]
+    #[serde(default, deserialize_with = "quote")]
+    quote: Option<Quote>,
     /// Buy only if the cart's `total` is still this amount. If omitted, any total is accepted.
     #[schema(value_type = Option<String>, example = "24.68")]
     #[serde(default, deserialize_with = "fields::amount")]
@@ -47,6 +52,10 @@ pub struct Payment {
     #[serde(default, deserialize_with = "address::optional_object")]
     #[schema(value_type = ShipTo, required = false)]
     ship_to: Option<Fields>,
+}
+
+fn quote<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Quote>, D::Error> {
+    fields::nullable(field, "the `quote` of a cart, unchanged", |value| value.as_str()?.parse().ok())
 }
 
 /// A purchase that was just made.
@@ -197,8 +206,8 @@ pub fn rfc3339(ms: u64) -> String {
     (status = 201, description = "It is bought, and paid for", body = PurchaseMade),
     (status = 402, description = "`payment_declined`: nothing was bought, the cart is unchanged", body = ProblemBody),
     (status = 409, description = "`cart_empty`, `insufficient_stock`, `purchase_conflict`, `purchase_failed`; `price_changed`: the \
-     total differs from `expected_total`, and `detail` gives the current total; `cart_changed` and \
-     `saved_cart_conflict`: see `expected_lines` and `expected_saved_version`", body = ProblemBody),
+     cart differs from `quote` or `expected_total`, and `detail` gives the current total; `cart_changed` and \
+     `saved_cart_conflict`: see `quote`, `expected_lines` and `expected_saved_version`", body = ProblemBody),
 ))]
 pub async fn make(
     context: Context,
@@ -219,12 +228,13 @@ pub async fn make(
         return Err(Problem::unavailable("too many purchases in flight; nothing happened"));
     };
     let obstacle = expired.or(purchase::foreign_store(&context).await);
-    let Payment { expected_total, expected_lines, expected_saved_version, .. } = payment;
+    let Payment { quote, expected_total, expected_lines, expected_saved_version, .. } = payment;
     let order = Order {
         caller,
         key,
         card,
         obstacle,
+        quote,
         expected_total,
         expected_lines,
         expected_saved_version,

@@ -95,6 +95,65 @@ async fn of_devices_that_pay_for_one_saved_cart_one_buys_it() {
 }
 
 #[tokio::test]
+async fn a_quote_buys_only_what_its_cart_showed() {
+    let cluster = shared();
+    let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
+    let items = [seller.sell(lamp(category())).await, seller.sell(lamp(category())).await];
+    let edit = async |index: usize, body| {
+        seller.api.call("PATCH", &format!("/items/{}", items[index])).json(body).send().await.ok(200)
+    };
+    let quoted =
+        async || json!({"card": card()["card"], "quote": buyer.api.get("/cart").await.ok(200)["quote"]});
+    for (index, item) in items.iter().enumerate() {
+        edit(index, json!({"price": "10.00"})).await;
+        buyer.add_to_cart(item, 1).await;
+    }
+    let stale = quoted().await;
+    edit(0, json!({"price": "15.00"})).await;
+    edit(1, json!({"price": "5.00"})).await;
+    buyer.api.post("/purchases", stale).await.problem(409, "price_changed");
+    let edits =
+        json!([{"name": "Shard"}, {"condition": "used"}, {"title": "A shard"}, {"image_url": "/shard.png"}]);
+    for change in edits.as_array().unwrap() {
+        let stale = quoted().await;
+        edit(0, change.clone()).await;
+        buyer.api.post("/purchases", stale).await.problem(409, "price_changed");
+    }
+    let stale = quoted().await;
+    buyer.add_to_cart(&items[1], 1).await;
+    buyer.api.post("/purchases", stale).await.problem(409, "price_changed");
+    assert_eq!(buyer.api.get(&format!("/items/{}", items[0])).await.ok(200)["quantity"], 10);
+    assert_eq!(purchases(&buyer).await, 0);
+
+    let payment = quoted().await;
+    edit(0, json!({"description": "No cart shows this.", "keywords": ["other"]})).await;
+    seller.api.post(&format!("/items/{}/units", items[0]), json!({"delta": -3})).await.ok(200);
+    let pay =
+        async |payment| buyer.api.call("POST", "/purchases").key("k").json(payment).send().await.ok(201);
+    let bought = pay(payment).await;
+    assert_eq!(bought["total"], "25.00");
+    assert_eq!(pay(quoted().await).await, bought, "a retry after another look at the cart");
+}
+
+#[tokio::test]
+async fn of_devices_with_one_quote_one_buys_if_the_cart_was_saved() {
+    let (buyer, [item, ..]) = with_cart().await;
+    let quoted = async |user: &User| json!({"card": card()["card"], "quote": user.api.get("/cart").await.ok(200)["quote"]});
+    let other = buyer.log_in().await;
+    other.add_to_cart(&item, 1).await;
+    let unsaved = quoted(&buyer).await;
+    other.api.post("/purchases", quoted(&other).await).await.ok(201);
+    buyer.api.post("/purchases", unsaved).await.ok(201);
+
+    buyer.add_to_cart(&item, 1).await;
+    buyer.api.put("/saved-cart", json!({})).await.ok(200);
+    let (other, payment) = (buyer.log_in().await, quoted(&buyer).await);
+    buyer.api.post("/purchases", payment.clone()).await.ok(201);
+    other.api.post("/purchases", payment).await.problem(409, "saved_cart_conflict");
+    assert_eq!(purchases(&buyer).await, 3);
+}
+
+#[tokio::test]
 async fn malformed_expectations_name_their_field() {
     let (buyer, _) = with_cart().await;
     let line = json!({"item_id": "3-1", "quantity": 1});
@@ -102,7 +161,11 @@ async fn malformed_expectations_name_their_field() {
         Vec::from_iter((1..=101).map(|number| json!({"item_id": format!("3-{number}"), "quantity": 1})));
     let lines = json!([line, [line, line], too_many, [{"item_id": "3-1"}], [{"item_id": "x", "quantity": 1}],
         [{"item_id": "3-1", "quantity": 0}], [{"item_id": "3-1", "quantity": 1, "price": "1.00"}]]);
-    for (field, values) in [("expected_lines", lines), ("expected_saved_version", json!([-1, "1", 1.5]))] {
+    for (field, values) in [
+        ("expected_lines", lines),
+        ("expected_saved_version", json!([-1, "1", 1.5])),
+        ("quote", json!([1, "", "1-ab"])),
+    ] {
         for value in values.as_array().unwrap() {
             buyer.api.post("/purchases", json!({"card": card()["card"], field: value})).await.at_fault(field);
         }

@@ -1,4 +1,7 @@
 // Calls of the REST API in the current session.
+//
+// A write whose outcome is unknown keeps its key, so that the user can try it again. Another write in between ends
+// that: the same request is then a new decision, which the old key would answer without carrying it out.
 
 import { send, sendPoll } from "./failover.js";
 import { codeOf, Problem } from "./problem.js";
@@ -7,7 +10,7 @@ import { Stored, session } from "./storage.js";
 /** `crypto.randomUUID` is missing over plain HTTP. */
 export const newKey = () => `web.${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
 
-/** The last mutation without a key of its own, if its outcome is unknown: a user who tries it again reuses its key. */
+/** This tab's last write, if it had no key of its own and its outcome is unknown. */
 let unresolved = { request: "", key: "" };
 
 /**
@@ -23,16 +26,17 @@ export async function call(method, path, content, key) {
   const headers = new Headers();
   if (token) headers.set("Authorization", `Bearer ${token}`);
   if (body) headers.set("Content-Type", body instanceof Blob ? "text/csv" : "application/json");
-  const needsKey = method !== "GET" && !key;
-  if (needsKey) {
-    key = unresolved.request === request ? unresolved.key : newKey();
+  // A PATCH is safe to repeat, and a replay would not undo what was changed elsewhere meanwhile.
+  const keepsKey = !key && method !== "GET" && method !== "PATCH";
+  if (method !== "GET") {
+    key ??= unresolved.request === request ? unresolved.key : newKey();
     unresolved = { request: "", key: "" };
   }
   if (key) headers.set("Idempotency-Key", key);
   try {
     return await send(`v1${path}`, { method, headers, body });
   } catch (error) {
-    if (needsKey && key && error instanceof Problem && (error.uncertain || !error.status))
+    if (keepsKey && key && error instanceof Problem && (error.uncertain || !error.status))
       unresolved = { request, key };
     noteExpiry(error, token);
     throw error;
@@ -70,25 +74,38 @@ function noteExpiry(error, token) {
 const UNRESOLVED_MAX = 20;
 
 /**
- * Posts a change of stock. Until its outcome is known, the same request reuses its key, across reloads and logins.
- * @param {string} path
- * @param {object} content
+ * Lists an item or changes its units. The key outlives reloads and logins, and only another change of that item's
+ * units ends it. Resolves with the stock as it is now.
+ * @type {(path: string, content: object) => Promise<{quantity: number, isRetry: boolean}>}
  */
-export async function postOnce(path, content) {
-  /** @type {Stored<[string, string][]>} */
-  const stored = new Stored(`unresolved:${session.get()?.id}`);
-  const request = `${path} ${JSON.stringify(content)}`;
-  const others = () => (stored.get() ?? []).filter(([other]) => other !== request);
-  const earlier = new Map(stored.get()).get(request);
-  const key = earlier ?? newKey();
-  stored.set([...others().slice(1 - UNRESOLVED_MAX), [request, key]]);
+export async function postStock(path, content) {
+  /** @type {Stored<{subject: string, body: string, key: string}[]>} */
+  const stored = new Stored(`stock:${session.get()?.id}`);
+  const body = JSON.stringify(content);
+  // A new item has no id yet, so its fields identify it.
+  const subject = path === "/items" ? body : path;
+  const earlier = stored.get()?.find((change) => change.subject === subject);
+  /** @param {typeof earlier} [change] */
+  function remember(change) {
+    const others = (stored.get() ?? []).filter((other) => other.subject !== subject);
+    stored.set(others.concat(change ?? []).slice(-UNRESOLVED_MAX));
+  }
+  const isRetry = earlier?.body === body;
+  const key = isRetry ? earlier.key : newKey();
+  remember({ subject, body, key });
   try {
-    const response = await call("POST", path, content, key);
-    stored.set(others());
-    return response;
+    const posted = await call("POST", path, content, key);
+    // A replayed response tells the stock of that time.
+    const { quantity } = isRetry ? await call("GET", `/items/${posted.item_id}`) : posted;
+    remember();
+    return { quantity, isRetry };
   } catch (error) {
-    if (error instanceof Problem && (error.status === 409 || !(earlier || error.uncertain)))
-      stored.set(others());
+    if (!isRetry && error instanceof Problem && !error.uncertain) remember(earlier);
+    else if (["insufficient_stock", "item_not_found"].includes(codeOf(error))) {
+      remember();
+      // The refusal may be a replay too, or the item that the first attempt listed was removed since.
+      if (isRetry) return postStock(path, content);
+    }
     throw error;
   }
 }

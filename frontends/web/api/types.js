@@ -9,7 +9,7 @@
  * @typedef {{seller_id: number, category: number, keywords: string[], condition: string}} Listing
  * @typedef {Line & Votes & Details & Listing} Item
  * @typedef {{category: number, name: string}} Category
- * @typedef {{lines: (Line & {available: number})[], total: string, saved_version: number}} Cart
+ * @typedef {{lines: (Line & {available: number, condition?: string})[], total: string, saved_version: number, quote: string}} Cart
  * @typedef {Partial<Record<"name" | "street" | "city" | "postal_code" | "region" | "country" | "contact", string>>} Address
  * @typedef {"paid" | "shipped" | "cancelled" | "refunded"} Status
  * @typedef {Line & {sku?: string, status?: Status, tracking?: string, refund_pending?: boolean}} OrderLine

@@ -7,9 +7,10 @@ import { alertBox, toast } from "../ui/messages.js";
 import { picture } from "../ui/picture.js";
 import { refresh } from "../ui/router.js";
 import { units } from "./cart-count.js";
-import { itemLink, totalRow } from "./parts.js";
+import { isShort, itemLink, shortage, totalRow } from "./parts.js";
 import { changeCart, syncCart } from "./saved-cart.js";
 
+export const SHORT = "To check out, remove what is no longer in stock.";
 const UNSAVED = "Your cart could not be saved, so its latest changes will be lost when this session ends.";
 
 /** @type {(item: Line, quantity: number, next?: () => void) => Promise<void>} */
@@ -35,35 +36,30 @@ export async function cart() {
     "Summary",
     hint(plural(units(cart), "unit")),
     totalRow(total),
-    lines.every((line) => line.quantity <= line.available)
-      ? link("#/checkout", "Check out", "button primary")
-      : hint("To check out, remove what is no longer in stock."),
+    lines.some(isShort) ? hint(SHORT) : link("#/checkout", "Check out", "button primary"),
   );
   return [...top, box("columns", box("card stack", ...lines.map(row)), summary)];
 }
 
 /** @param {Cart["lines"][number]} line */
 function row(line) {
-  const { item_id, price, quantity, available } = line;
+  const { item_id, price, quantity } = line;
   /** @type {(text: string, label: string, delta: number) => HTMLElement} */
   const step = (text, label, delta) =>
     button(text, () => changeCart(item_id, delta).then(refresh), {
       id: `${text}${item_id}`,
       ariaLabel: `${label} ${nameOf(line)}`,
     });
-  const shortage =
-    available < quantity &&
-    h("p", { className: "danger" }, available ? `Only ${available} left` : "Sold out");
   return box(
     "row line",
     picture(line),
-    box("grow", itemLink(line), hint(`${money(price)} each`), shortage),
+    box("grow", itemLink(line), hint(`${money(price)} each`), shortage(line)),
     box(
       "row tight",
       step("−", "One less", -1),
       String(quantity),
       step("+", "One more", 1),
-      step("Remove", "Remove", -quantity),
+      step("Remove", "Remove", -Infinity),
     ),
     h("strong", { className: "number" }, money(price, quantity)),
   );

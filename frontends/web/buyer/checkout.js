@@ -7,20 +7,21 @@ import { alertBox, toast } from "../ui/messages.js";
 import { go, refresh } from "../ui/router.js";
 import { expiry } from "../ui/typed.js";
 import { addressFields, readAddress } from "./address.js";
-import { emptyCart } from "./cart.js";
-import { totalRow } from "./parts.js";
-import { abandonPayment, isFor, pay, pendingPayment, recoverPayment, shownOf } from "./payment.js";
+import { emptyCart, SHORT } from "./cart.js";
+import { isShort, shortage, totalRow } from "./parts.js";
+import { abandonPayment, isFor, pay, pendingPayment, recoverPayment } from "./payment.js";
 import { syncCart } from "./saved-cart.js";
 
 const INTERRUPTED =
   "Your last payment was interrupted. Enter the same address and card to finish it; you will not be charged twice.";
 const OTHER_CART =
-  "An interrupted payment was for another cart or total. Enter the same address and card to finish it, or start a new payment.";
+  "An interrupted payment was for the order shown here, and your cart has changed since. Enter the same address and card to finish it, or start a new payment.";
 const RECOVERED = "Your interrupted payment went through. Check your orders before you pay for this cart.";
 
 /** Why the buyer is asked again, by the API's code. @type {Record<string, string>} */
 const CHANGES = {
-  cart_changed: "your cart changed after this page showed it. Nothing was charged. Check it, and pay again",
+  insufficient_stock: "an item was out of stock, and is back now. Nothing was charged. Pay again",
+  price_changed: "your cart changed after this page showed it. Nothing was charged. Check it, and pay again",
   saved_cart_conflict:
     "this cart was changed or paid for in another tab or on another device. Nothing was charged here. Check your orders before you pay again",
 };
@@ -44,26 +45,30 @@ export async function checkout() {
 /** @param {Cart} cart */
 function payment(cart) {
   const pending = pendingPayment().get();
-  /** @type {import("./payment.js").Shown} */
-  let shown = pending ?? shownOf(cart);
-  const isOtherCart = !isFor(shown, cart);
+  const isOtherCart = pending && !isFor(pending.cart, cart);
   const notice = alertBox(isOtherCart ? OTHER_CART : pending ? INTERRUPTED : "");
-  const order = box("", summary(cart));
-  const payButton = submit(`Pay ${money(shown.total)}`);
+  const order = box("aside");
+  const payButton = submit("");
   const discard = button("Start a new payment", startOver, { hidden: !isOtherCart });
+  let shown = cart;
+  show(pending?.cart ?? cart);
 
-  async function showCurrentCart() {
-    const current = (await syncCart()).cart;
-    shown = shownOf(current);
-    order.replaceChildren(current.lines.length ? summary(current) : emptyCart());
-    payButton.textContent = `Pay ${money(shown.total)}`;
-    payButton.hidden = !current.lines.length;
+  /**
+   * Sets the list, the button and what it buys together, so that they can't differ.
+   * @param {Cart} next
+   */
+  function show(next) {
+    shown = next;
+    order.replaceChildren(next.lines.length ? summary(next) : emptyCart());
+    payButton.textContent = `Pay ${money(next.total)}`;
+    // The Enter key presses a button that is only hidden.
+    payButton.hidden = payButton.disabled = !next.lines.length || next.lines.some(isShort);
   }
 
   async function startOver() {
     const purchase = await abandonPayment();
     if (purchase) return showReceipt(purchase);
-    await showCurrentCart();
+    show((await syncCart()).cart);
     notice.remove();
     discard.hidden = true;
     details.querySelector(".alert")?.replaceChildren();
@@ -76,21 +81,23 @@ function payment(cart) {
   /** @param {unknown} error */
   async function rejected(error) {
     const code = codeOf(error);
-    if (!pendingPayment().get()) notice.remove();
+    if (!pendingPayment().get()) {
+      notice.remove();
+      // No attempt is left in doubt, so the buyer can be told that nothing was charged.
+      if (code === "unavailable") throw new Problem({ code: "purchase_failed", detail: "" });
+    }
+    if (code === "payment_declined") throw new Problem({ code, detail: "", field: "card.number" });
     if (code === "idempotency_key_reused") {
       discard.hidden = false;
       const detail =
         "an interrupted payment used another card or address. Enter those exactly as before, or start a new payment";
       throw new Problem({ code, detail });
     }
-    if (code !== "price_changed" && !CHANGES[code]) throw error;
-    const before = shown.total;
+    if (!CHANGES[code]) throw error;
+    const before = shown;
     discard.hidden = true;
-    await showCurrentCart();
-    const newPrice = `the price changed from ${money(before)} to ${money(shown.total)}. Nothing was charged. Pay again to accept the new total`;
-    // An empty cart was most likely bought in another tab.
-    const detail = CHANGES[shown.lines?.length ? code : "saved_cart_conflict"] ?? newPrice;
-    throw new Problem({ code, detail });
+    show((await syncCart()).cart);
+    throw new Problem({ code, detail: describeChange(code, before, shown) });
   }
 
   const details = form(
@@ -109,7 +116,22 @@ function payment(cart) {
     discard,
     hint("The bank is simulated: use a test number such as 4111 1111 1111 1111."),
   );
-  return [notice, box("columns", box("card", details), order)];
+  return [notice, box("columns", order, box("card", details))];
+}
+
+/** @type {(code: string, before: Cart, now: Cart) => string} */
+function describeChange(code, before, now) {
+  // An empty cart was most likely bought in another tab.
+  if (!now.lines.length) return CHANGES.saved_cart_conflict;
+  // A removed item has its name only in the earlier cart.
+  const short = before.lines.filter(({ item_id }) =>
+    now.lines.some((line) => line.item_id === item_id && isShort(line)),
+  );
+  if (code === "insufficient_stock" && short.length)
+    return `not enough in stock: ${short.map(nameOf).join(", ")}. Nothing was charged. Edit your cart to go on`;
+  return code === "price_changed" && isFor({ ...before, total: now.total }, now) && before.total !== now.total
+    ? `the price changed from ${money(before.total)} to ${money(now.total)}. Nothing was charged. Pay again to accept the new total`
+    : CHANGES[code];
 }
 
 /** @param {Record<string, string>} values */
@@ -125,9 +147,19 @@ function summary({ lines, total }) {
   const rows = lines.map((line) =>
     box(
       "row",
-      h("span", { className: "grow" }, `${line.quantity} × ${nameOf(line)}`),
+      box(
+        "grow",
+        `${line.quantity} × ${nameOf(line)}${line.condition === "used" ? " (used)" : ""}`,
+        shortage(line),
+      ),
       money(line.price, line.quantity),
     ),
   );
-  return card("Your order", ...rows, totalRow(total), link("#/cart", "Edit cart"));
+  return card(
+    "Your order",
+    ...rows,
+    totalRow(total),
+    lines.some(isShort) && hint(SHORT),
+    link("#/cart", "Edit cart"),
+  );
 }

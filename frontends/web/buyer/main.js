@@ -10,7 +10,7 @@ import { observer } from "./saved-cart.js";
 import { search } from "./search.js";
 
 observer.changed = showCount;
-observer.shortened = () => toast("Some of what you added in another browser is no longer available.");
+observer.shortened = () => toast("Some of what you added in another browser is not available now.");
 
 start({
   role: "buyer",

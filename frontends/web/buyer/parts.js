@@ -1,6 +1,6 @@
 // How items appear in several views.
 
-/** @import {Line} from "../api/types.js" */
+/** @import {Cart, Line} from "../api/types.js" */
 import { call, newKey } from "../api/client.js";
 import { withSession } from "../ui/account.js";
 import { box, h, link } from "../ui/dom.js";
@@ -11,6 +11,14 @@ import { href, refresh } from "../ui/router.js";
 
 /** @param {Line} line */
 export const itemLink = (line) => link(href("item", { id: line.item_id }), nameOf(line), "name");
+
+/** @param {Cart["lines"][number]} line */
+export const isShort = ({ quantity, available }) => available < quantity;
+
+/** @param {Cart["lines"][number]} line */
+export const shortage = (line) =>
+  isShort(line) &&
+  h("p", { className: "danger" }, line.available ? `Only ${line.available} left` : "Sold out");
 
 /** @param {string} total */
 export const totalRow = (total) => box("row spread total", h("span", {}, "Total"), money(total));

@@ -3,9 +3,7 @@
 
 /**
  * @import {Address, Cart, Purchase} from "../api/types.js"
- * @typedef {{item_id: string, quantity: number}} Units
- * @typedef {{total: string, lines?: Units[], saved_version?: number}} Shown what the buyer agrees to pay for. A payment
- *   that an earlier release's page stored has only the total.
+ * @typedef {{cart: Cart, key: string, previousId?: string, sentAt?: number}} Payment `cart` is what the buyer saw
  */
 import { call, list, newKey } from "../api/client.js";
 import { codeOf, Problem } from "../api/problem.js";
@@ -14,36 +12,22 @@ import { Stored, session } from "../api/storage.js";
 /** By then the page's retries have ended, and a finisher has completed or voided what they began. */
 const SETTLED_AFTER_MS = 90_000;
 
-/** @returns {Stored<Shown & {key: string, previousId?: string, sentAt?: number}>} */
-export const pendingPayment = () => new Stored(`payment:${session.get()?.id}`);
+/** @returns {Stored<Payment>} */
+export const pendingPayment = () => new Stored(`checkout:${session.get()?.id}`);
 
 /** @type {(limit: number) => Promise<Purchase[]>} */
 const latest = async (limit) => (await list("purchases", { limit: String(limit) })).entries;
 
-/** @type {(cart: Cart) => Shown} */
-export const shownOf = ({ total, lines, saved_version }) => ({
-  total,
-  lines: lines.map(({ item_id, quantity }) => ({ item_id, quantity })),
-  saved_version,
-});
+/** @param {Cart | Purchase} order its lines are in the API's order, which is by item */
+const spell = ({ total, lines }) =>
+  [total, ...lines.map((line) => `${line.quantity} of ${line.item_id}`)].join();
 
-/** @param {Units[]} lines in the API's order, which is by item */
-const spell = (lines) => lines.map(({ item_id, quantity }) => `${quantity} of ${item_id}`).join();
-
-/** @type {(shown: Shown, order: Cart | Purchase) => boolean} */
-export const isFor = ({ total, lines }, order) =>
-  total === order.total && (!lines || spell(lines) === spell(order.lines));
-
-/** @type {(shown: Shown) => object} */
-const expecting = ({ total, lines, saved_version }) => ({
-  expected_total: total,
-  expected_lines: lines,
-  expected_saved_version: saved_version,
-});
+/** @type {(cart: Cart, order: Cart | Purchase) => boolean} */
+export const isFor = (cart, order) => spell(cart) === spell(order);
 
 /**
  * Resolves with nothing, and sends nothing, if another tab has begun a payment that expects something else.
- * @type {(card: object, ship_to: Address, shown: Shown) => Promise<Purchase | undefined>}
+ * @type {(card: object, ship_to: Address, shown: Cart) => Promise<Purchase | undefined>}
  */
 export async function pay(card, ship_to, shown) {
   const stored = pendingPayment();
@@ -51,12 +35,11 @@ export async function pay(card, ship_to, shown) {
   const previousId = before ? undefined : (await latest(1))[0]?.purchase_id;
   // Another tab may have begun meanwhile.
   const earlier = before ?? stored.get();
-  const payment = earlier ?? { ...shown, key: newKey(), previousId };
-  const expected = expecting(payment);
-  if (JSON.stringify(expected) !== JSON.stringify(expecting(shown))) return undefined;
+  const payment = earlier ?? { cart: shown, key: newKey(), previousId };
+  if (payment.cart.quote !== shown.quote) return undefined;
   stored.set({ ...payment, sentAt: Date.now() });
   try {
-    const purchase = await call("POST", "/purchases", { card, ship_to, ...expected }, payment.key);
+    const purchase = await call("POST", "/purchases", { card, ship_to, quote: shown.quote }, payment.key);
     stored.clear();
     return purchase;
   } catch (error) {
@@ -79,7 +62,7 @@ export async function recoverPayment() {
   if (!payment) return undefined;
   for (const purchase of await latest(100)) {
     if (purchase.purchase_id === payment.previousId) break;
-    if (isFor(payment, purchase)) {
+    if (isFor(payment.cart, purchase)) {
       stored.clear();
       return purchase;
     }

@@ -1,15 +1,17 @@
 // Keeps the session's cart equal to the saved cart, which outlives it and is shared by the buyer's browsers.
 //
 // Each change is saved at once, by compare-and-set. What another browser saved is brought in by a three-way merge,
-// whose base is the cart before this session's first unsaved change.
+// whose base is the cart before this session's first unsaved change. Only a change by the buyer is saved, so looking
+// changes nothing, even if the session's cart can't take a line for lack of stock.
 
 /**
  * @import {Cart, Item} from "../api/types.js"
  * @typedef {Record<string, number>} Quantities
- * @typedef {{owner?: string, version?: number, base?: Quantities}} State `base` is set while changes are unsaved
+ * @typedef {{owner?: string, version?: number, base?: Quantities, wanted?: Quantities}} State `base` is set while
+ *   changes are unsaved. Otherwise `wanted` is the saved cart, if the session's has less.
  */
 import { call, newKey } from "../api/client.js";
-import { codeOf } from "../api/problem.js";
+import { codeOf, Problem } from "../api/problem.js";
 import { isShared, Stored, session } from "../api/storage.js";
 
 const ROUNDS_MAX = 5;
@@ -82,13 +84,11 @@ async function pull() {
   for (let round = 0; ; round++) {
     /** @type {Cart} */
     const cart = await call("GET", "/cart");
-    const { owner, version, base } = state();
-    if (cart.saved_version === version || round === ROUNDS_MAX) return cart;
-    const saved = await call("GET", "/saved-cart").catch((error) => {
-      if (codeOf(error) !== "method_not_allowed") throw error;
-    });
-    // During an upgrade, a frontend may not have the route yet.
-    if (!saved) return cart;
+    const { owner, version, base, wanted } = state();
+    // Units that a payment held may be back.
+    const isMerged = cart.saved_version === version && !(wanted && round === 0);
+    if (isMerged || round === ROUNDS_MAX) return cart;
+    const saved = await call("GET", "/saved-cart");
     // A purchase between the two reads changed both carts.
     if (saved.saved_version !== cart.saved_version) continue;
     const [ours, theirs] = [quantities(cart), quantities(saved)];
@@ -106,8 +106,9 @@ async function pull() {
       // An interrupted merge must not apply this line again.
       if (base) stored.set({ owner, version, base: Object.assign(base, { [id]: theirs[id] ?? 0 }) });
     }
-    stored.set({ owner, version: saved.saved_version, base: base || !isComplete ? theirs : undefined });
-    if (!isComplete) observer.shortened();
+    const rest = base ? { base: theirs } : isComplete ? {} : { wanted: theirs };
+    stored.set({ owner, version: saved.saved_version, ...rest });
+    if (!isComplete && saved.saved_version !== version) observer.shortened();
     if (!changes.length) return cart;
   }
 }
@@ -144,7 +145,10 @@ async function push(cart) {
 /** The cart, with the changes of the buyer's other browsers. */
 export const syncCart = () => exclusively(async () => push(await pull()));
 
-/** @type {(id: string, delta: number) => ReturnType<typeof push>} */
+/**
+ * A `delta` of `-Infinity` removes the line, however many units it has by now.
+ * @type {(id: string, delta: number) => ReturnType<typeof push>}
+ */
 export const changeCart = (id, delta) =>
   exclusively(async () => {
     const cart = await pull();
@@ -152,6 +156,12 @@ export const changeCart = (id, delta) =>
     // Another browser may have removed them already.
     const possible = Math.max(delta, -(before[id] ?? 0));
     if (delta && !possible) return push(cart);
-    stored.set({ ...state(), base: state().base ?? before });
-    return push(await adjust(id, possible));
+    const last = state();
+    stored.set({ owner: last.owner, version: last.version, base: last.base ?? last.wanted ?? before });
+    const changed = await adjust(id, possible).catch((error) => {
+      // A refused change leaves nothing to save.
+      if (error instanceof Problem && !error.uncertain) stored.set(last);
+      throw error;
+    });
+    return push(changed);
   });

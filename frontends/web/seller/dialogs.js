@@ -2,7 +2,7 @@
 
 /** @import {Item} from "../api/types.js" */
 import { categories } from "../api/categories.js";
-import { call, postOnce } from "../api/client.js";
+import { call, postStock } from "../api/client.js";
 import { ask } from "../ui/dialog.js";
 import { box, hint } from "../ui/dom.js";
 import { field, select, suggestions, textArea } from "../ui/form.js";
@@ -66,6 +66,10 @@ const readItem = (values) => ({
   condition: values.condition,
 });
 
+/** @param {{quantity: number, isRetry: boolean}} outcome */
+const stockNow = ({ quantity, isRetry }) =>
+  `${stock(quantity)}.${isRetry ? " This repeated an interrupted change, which counts only once." : ""}`;
+
 export async function newItem() {
   const names = (await categories()).map(({ name }) => name);
   const placement = box(
@@ -79,28 +83,28 @@ export async function newItem() {
     const given = Object.entries(readItem(values)).filter(
       ([name, value]) => value.length || name === "keywords",
     );
-    const listed = await postOnce("/items", {
+    const listed = await postStock("/items", {
       ...Object.fromEntries(given),
       ...(isNumber ? { category: Number(category) } : { category_name: category }),
       quantity: count(values, "quantity"),
     });
-    return `Listed ${values.name}: ${stock(listed.quantity)}.`;
+    return `Listed ${values.name}: ${stockNow(listed)}`;
   });
   dialog.className = "wide";
 }
 
 /** @param {Item} item */
 export function editItem(item) {
-  const shown = valuesOf(item);
   // The category is part of the item's id, and its first name is final.
   const category = item.category_name
     ? hint(`Category: ${item.category_name}`)
     : field(`Name of category ${item.category}`, "category_name", OPTIONAL);
-  const dialog = ask("Edit item", "Save", itemFields(shown, category), async (values) => {
+  const dialog = ask("Edit item", "Save", itemFields(valuesOf(item), category), async (values, edited) => {
     // Sending untouched fields would undo changes made elsewhere.
-    const changes = Object.entries(readItem(values)).filter(([name]) => values[name] !== shown[name]);
+    const changes = Object.entries(readItem(values)).filter(([name]) => edited.has(name));
     if (values.category_name?.trim()) changes.push(["category_name", values.category_name.trim()]);
-    if (changes.length) await call("PATCH", `/items/${item.item_id}`, Object.fromEntries(changes));
+    if (!changes.length) return "Nothing was changed.";
+    await call("PATCH", `/items/${item.item_id}`, Object.fromEntries(changes));
     return `Saved ${values.name}.`;
   });
   dialog.className = "wide";
@@ -119,8 +123,8 @@ export function changeStock(item) {
   ];
   ask("Change stock", "Update stock", fields, async (values) => {
     const delta = count(values, "delta") * (values.action === "add" ? 1 : -1);
-    const changed = await postOnce(`/items/${item.item_id}/units`, { delta });
-    return `${name}: ${stock(changed.quantity)}.`;
+    const changed = await postStock(`/items/${item.item_id}/units`, { delta });
+    return `${name}: ${stockNow(changed)}`;
   });
 }
 

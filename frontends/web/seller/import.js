@@ -41,7 +41,8 @@ export async function importer() {
     ...optionFields(),
     box("row", submit("Check file")),
   );
-  chooser.onchange = () => result.replaceChildren();
+  // Not on `change`, which comes as the pointer goes down elsewhere: the page would shrink under the click.
+  chooser.oninput = () => result.replaceChildren();
   const help = card(
     "Format",
     h(

@@ -1,6 +1,7 @@
 /** @import {Rating, Sale} from "../api/types.js" */
 import { call, list } from "../api/client.js";
 import { followEvents } from "../api/events.js";
+import { codeOf } from "../api/problem.js";
 import { ask } from "../ui/dialog.js";
 import { box, empty, h, hint, title } from "../ui/dom.js";
 import { button, checkbox, field } from "../ui/form.js";
@@ -137,13 +138,18 @@ function correct(sale) {
 }
 
 /** @param {Sale} sale */
-function refund(sale) {
+async function refund(sale) {
+  const listed = await call("GET", `/items/${sale.item_id}`).catch((error) => {
+    if (codeOf(error) !== "item_not_found") throw error;
+  });
   const amount = money(sale.price, sale.quantity);
   const fields = [
     h("p", {}, `${sale.buyer_name} gets ${amount} back for ${nameOf(sale)}. This can't be undone.`),
-    checkbox(`Put ${plural(sale.quantity, "unit")} back on sale`, "restock", {
-      checked: sale.status === "paid",
-    }),
+    listed
+      ? checkbox(`Put ${plural(sale.quantity, "unit")} back on sale`, "restock", {
+          checked: sale.status === "paid",
+        })
+      : hint("This item was removed, so nothing goes back on sale."),
   ];
   ask("Refund this item?", `Refund ${amount}`, fields, ({ restock }) =>
     changeLine(`${pathOf(sale)}/refund`, { restock: Boolean(restock) }, `Refunded ${nameOf(sale)}.`),

@@ -78,6 +78,10 @@ export function form(action, ...children) {
       const input = inputs.find(({ name }) => error instanceof Problem && name === error.field);
       alert.textContent = explain(error, input?.labels?.[0]?.textContent);
       if (!element.isConnected) toast(alert.textContent);
+      // Beside its field, so that a small screen shows both.
+      const row = [...element.children].find((child) => input && child.contains(input));
+      if (row) row.after(alert);
+      else element.prepend(alert);
       input?.setAttribute("aria-invalid", "true");
       input?.focus();
       alert.scrollIntoView({ block: "nearest" });

@@ -16,7 +16,7 @@ export const MESSAGES = {
   payment_declined:
     "Your card was declined. Nothing was charged, and your cart is unchanged. Try again, or use another card.",
   purchase_conflict: "Another payment for this cart is in progress. Check your orders in a moment.",
-  purchase_failed: "Payments are unavailable right now. Nothing was bought. Try again later.",
+  purchase_failed: "Payments are unavailable right now. Nothing was charged. Try again later.",
   purchase_required: "You can rate an item once you have bought it.",
   status_conflict: "Nothing was changed: this item was already shipped, cancelled or refunded.",
   unavailable: "The shop is unavailable right now. Try again in a moment.",

@@ -1,4 +1,7 @@
 // The frame around the views: navigation, the sign-in gate and the keyboard focus.
+//
+// Loading a view keeps the user's work in progress: the open dialogs, and the fields that they typed in. Only going
+// elsewhere, or a change of user, discards it.
 
 /**
  * @import {Child} from "./dom.js"
@@ -9,6 +12,7 @@ import { endsSession } from "../api/problem.js";
 import { isSignedIn, session } from "../api/storage.js";
 import { askToSignIn, signInPage, signOut } from "./account.js";
 import { box, h, link, title } from "./dom.js";
+import { guardDoubleClicks } from "./double-click.js";
 import { button } from "./form.js";
 import { alertBox, explain, toast, toasts } from "./messages.js";
 import { href, refresh, route } from "./router.js";
@@ -23,7 +27,10 @@ import { href, refresh, route } from "./router.js";
  */
 
 const header = h("header");
-const main = h("main");
+const view = box("");
+const main = h("main", {}, view);
+/** @type {Map<string, HTMLElement>} The view's fields that the user typed in, by name. */
+const typed = new Map();
 let rendering = new AbortController();
 /** @type {number | undefined} The user for whom the view was loaded. */
 let viewer;
@@ -39,7 +46,13 @@ export function start(app) {
     link("docs", "API"),
   );
   document.body.append(header, main, h("footer", { className: "row spread muted" }, links, state), toasts);
+  guardDoubleClicks();
+  view.oninput = ({ target }) => {
+    if (target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement)
+      typed.set(target.name, target);
+  };
   addEventListener("hashchange", () => {
+    discardWork();
     toasts.replaceChildren();
     render(app).then(() => scrollTo(0, 0));
   });
@@ -55,13 +68,23 @@ export function start(app) {
   render(app);
 }
 
+function discardWork() {
+  typed.clear();
+  for (const dialog of main.querySelectorAll("dialog")) dialog.remove();
+}
+
+function noteViewer() {
+  const user = isSignedIn() ? session.get()?.id : undefined;
+  if (user !== viewer) discardWork();
+  viewer = user;
+}
+
 /** @param {App} app */
 async function render(app) {
   rendering.abort();
   rendering = new AbortController();
   const left = rendering.signal;
-  const focused = document.activeElement?.id;
-  viewer = isSignedIn() ? session.get()?.id : undefined;
+  noteViewer();
   header.replaceChildren(navigation(app));
   main.ariaBusy = "true";
   const content = await load(app, left)
@@ -73,12 +96,15 @@ async function render(app) {
     ]);
   // A slow view must not replace one that was asked for later.
   if (left.aborted) return;
-  if (!isSignedIn()) viewer = undefined;
-  main.replaceChildren(box("stack", ...content));
+  if (!isSignedIn()) noteViewer();
+  const focused = /** @type {HTMLElement} */ (document.activeElement);
+  view.replaceChildren(box("stack", ...content));
+  for (const [name, field] of typed) view.querySelector(`[name="${name}"]`)?.replaceWith(field);
   main.ariaBusy = null;
   const heading = main.querySelector("h1");
   document.title = `${heading?.textContent} · Agora`;
-  ((focused && document.getElementById(focused)) || heading)?.focus({ preventScroll: true });
+  const successor = main.contains(focused) ? focused : document.getElementById(focused.id);
+  (successor ?? heading)?.focus({ preventScroll: true });
   app.onRender?.();
 }
 

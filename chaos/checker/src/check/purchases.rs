@@ -1,4 +1,4 @@
-//! Checks that each acknowledged purchase is recorded once and unchanged, with the cart's contents at valid
+//! Checks that each acknowledged purchase is recorded once and unchanged, as its cart was quoted and at valid
 //! prices, and that no unrequested purchase exists.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -32,7 +32,29 @@ pub(super) fn check(history: &[Event], readings: &Readings, people: &People) -> 
         acknowledged(&mut check, &buyer.username, events, recorded);
         newest_is_listed(&mut check, events);
     }
+    as_quoted(&mut check, history);
     check
+}
+
+/// A purchase has the lines and the total of the cart that its client last saw in that session.
+fn as_quoted(check: &mut Check, history: &[Event]) {
+    let mut shown = HashMap::new();
+    for event in history.iter().filter(|event| event.is_ok()) {
+        let session = (event.client, event.session);
+        match (&event.answer, shown.get(&session).copied()) {
+            (Answer::Cart(cart), _) => drop(shown.insert(session, (event, cart))),
+            (Answer::Purchase(purchase), Some((seen, cart))) => {
+                let bought = purchase.lines.iter().map(|line| (line.item_id, line.quantity));
+                check.require(
+                    cart.total_cents
+                        .is_none_or(|total| total == purchase.total.0 && cart.lines == bought.collect()),
+                    || format!("purchase {} differs from its quote", purchase.purchase_id),
+                    [seen, event],
+                );
+            }
+            _ => {}
+        }
+    }
 }
 
 fn of_client(history: &[Event]) -> HashMap<u32, Vec<&Event>> {
@@ -215,6 +237,20 @@ mod tests {
     #[test]
     fn accepts_recorded_purchases() {
         assert_eq!(violations(|_, _| {}), [""; 0]);
+    }
+
+    #[test]
+    fn detects_a_purchase_that_differs_from_its_quote() {
+        for (units, total_cents, differs) in [(2, 400, false), (2, 200, true), (1, 400, true)] {
+            let mut history = History::default();
+            history.display_cart(1, &[(1, units)]).ok();
+            history.buy(1, &[], &purchase("p1", &[(item(1), 200, 2)])).ok();
+            let (mut events, mut check) = (history.events(), Check::new("", ""));
+            let Answer::Cart(cart) = &mut events[0].answer else { unreachable!() };
+            cart.total_cents = Some(total_cents);
+            as_quoted(&mut check, &events);
+            assert_eq!(!check.held(), differs, "{units} for {total_cents}");
+        }
     }
 
     #[test]

@@ -142,7 +142,11 @@ impl Object for Buyer {
             Action::RemoveFromCart(_) => *cart.entry(item_id).or_default() -= 1,
             _ => {}
         }
-        (action, Answer::Cart(CartSeen { lines: cart.clone(), saved_version }), Outcome::Ok)
+        (
+            action,
+            Answer::Cart(CartSeen { lines: cart.clone(), saved_version, total_cents: None }),
+            Outcome::Ok,
+        )
     }
 
     fn begin(&self) -> Vec<Event> {

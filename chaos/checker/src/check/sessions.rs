@@ -19,7 +19,7 @@ const LONG_RUN_NS: u64 = 480_000_000_000;
 
 /// Refusals that prove the session valid. Others, such as `rate_limited` and `unavailable`, may precede
 /// authentication.
-const AUTHENTICATED_REFUSALS: [&str; 13] = [
+const AUTHENTICATED_REFUSALS: [&str; 14] = [
     "not_owner",
     "item_not_found",
     "seller_not_found",
@@ -32,6 +32,7 @@ const AUTHENTICATED_REFUSALS: [&str; 13] = [
     "purchase_conflict",
     "purchase_failed",
     "payment_declined",
+    "price_changed",
     "status_conflict",
 ];
 

@@ -16,8 +16,14 @@ use super::tally::{Sums, Tally};
 use crate::history::{Action, Answer, Event};
 
 /// Refusals that imply that no reservation remains.
-const SETTLED: [&str; 5] =
-    ["insufficient_stock", "payment_declined", "cart_empty", "purchase_conflict", "purchase_failed"];
+const SETTLED: [&str; 6] = [
+    "insufficient_stock",
+    "payment_declined",
+    "cart_empty",
+    "purchase_conflict",
+    "purchase_failed",
+    "price_changed",
+];
 
 /// What purchases took, by item.
 #[derive(Debug, Default)]

@@ -298,7 +298,7 @@ impl History {
 
     fn shown(&self, lines: &[(u64, u32)]) -> Answer {
         let lines = lines.iter().map(|(number, quantity)| (item(*number), *quantity)).collect();
-        Answer::Cart(CartSeen { lines, saved_version: self.saved_version })
+        Answer::Cart(CartSeen { lines, saved_version: self.saved_version, total_cents: None })
     }
 
     pub fn clear_cart(&mut self, client: u32) -> Open<'_> {

@@ -84,6 +84,9 @@ pub struct CartSeen {
     pub lines: BTreeMap<ItemId, u32>,
     /// The version of the saved cart.
     pub saved_version: u64,
+    /// The quoted total, which a history need not record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total_cents: Option<u64>,
 }
 
 /// The checked fields of a purchase.
@@ -186,7 +189,7 @@ impl From<&Item> for ItemSeen {
 impl From<&Cart> for CartSeen {
     fn from(cart: &Cart) -> Self {
         let lines = cart.lines.iter().map(|line| (line.item_id, line.quantity)).collect();
-        CartSeen { lines, saved_version: cart.saved_version }
+        CartSeen { lines, saved_version: cart.saved_version, total_cents: Some(cart.total.0) }
     }
 }
 

@@ -172,7 +172,11 @@ mod tests {
         };
         let rating =
             Rating { seller_id: 5, display_name: String::new(), thumbs_up: 1, thumbs_down: 2, items_sold: 3 };
-        let cart = Answer::Cart(CartSeen { lines: BTreeMap::from([(item_id, 2)]), saved_version: 4 });
+        let cart = Answer::Cart(CartSeen {
+            lines: BTreeMap::from([(item_id, 2)]),
+            saved_version: 4,
+            total_cents: None,
+        });
         let line =
             PurchaseLine { item_id, name: "lamp".into(), seller_id: 5, price: Cents(1234), quantity: 2 };
         let purchase = PurchaseSeen { purchase_id: "p".into(), total: Cents(2468), lines: vec![line] };

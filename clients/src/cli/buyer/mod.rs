@@ -4,7 +4,6 @@ mod address;
 mod cart;
 mod payment;
 mod purchases;
-mod retry_key;
 mod search;
 
 use clap::Subcommand;
@@ -14,8 +13,8 @@ use super::items;
 use super::orders::LineArguments;
 use super::output::Output;
 use super::paging::Paging;
-use super::program::{KeySuffix, Metadata, Program};
-use crate::model::{Cart, Expected, TitledCart, Vote};
+use super::program::{Metadata, Program};
+use crate::model::Vote;
 use crate::{Buyer, BuyerClient, ItemId};
 
 #[derive(Subcommand)]
@@ -55,7 +54,7 @@ pub(in crate::cli) enum BuyerCommand {
     },
     /// Empty the cart and the saved cart
     Clear,
-    /// Buy everything in the cart
+    /// Buy everything in the cart, as it was last shown
     Buy(Box<payment::PaymentArguments>),
     /// List purchases and the status of each line, newest first
     Purchases(Paging),
@@ -95,27 +94,23 @@ impl Program for Buyer {
         first_port: 8201,
     };
 
-    async fn preview(client: &BuyerClient, command: &mut BuyerCommand) -> Result<Option<Output>, CliError> {
+    async fn after_login(client: &BuyerClient) -> String {
+        cart::at_login(client).await
+    }
+
+    async fn preview(client: &BuyerClient, command: &BuyerCommand) -> Result<Option<Output>, CliError> {
         match command {
             BuyerCommand::Buy(payment) if !payment.is_complete() => {
-                let cart: TitledCart = client.cart_as().await?;
-                let output = cart::to_buy(&cart, client.currency())?;
-                payment.shown = Expected::from(&Cart::from(cart));
-                Ok(Some(output))
+                cart::to_buy(&client.cart_as().await?, client.currency()).map(Some)
             }
             _ => Ok(None),
         }
     }
 
-    fn key_suffix(command: &BuyerCommand) -> KeySuffix {
-        match command {
-            BuyerCommand::Buy(payment) => retry_key::suffix(&payment.expected()),
-            _ => KeySuffix::default(),
+    fn for_retry(command: &mut BuyerCommand) {
+        if let BuyerCommand::Buy(payment) = command {
+            payment.is_retry = true;
         }
-    }
-
-    fn restore_from_key<'a>(command: &mut BuyerCommand, key: &'a str) -> Result<&'a str, CliError> {
-        if let BuyerCommand::Buy(payment) = command { payment.restore_from_key(key) } else { Ok(key) }
     }
 
     fn prepare(command: BuyerCommand) -> Result<BuyerCommand, CliError> {

@@ -4,7 +4,6 @@ use agora_catalog::typed;
 use clap::Args;
 
 use super::address::AddressArguments;
-use super::retry_key;
 use crate::Cents;
 use crate::cli::failure::CliError;
 use crate::cli::prompt::{ask_line, secret, until_valid};
@@ -25,17 +24,14 @@ pub(in crate::cli) struct PaymentArguments {
     /// 3 or 4 digits [default: prompt]
     #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_SECURITY_CODE", hide_env_values = true)]
     security_code: Option<String>,
-    /// Buy only if the total is this amount [default: the total shown before the card prompt]
+    /// Buy only if the total is this amount
     #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
     expected_total: Option<Cents>,
-    /// The cart that was shown before the card prompt.
-    #[arg(skip)]
-    pub(super) shown: Expected,
     #[command(flatten)]
     pub(super) ship_to: AddressArguments,
     /// A retry may name a card that has expired since.
     #[arg(skip)]
-    is_retry: bool,
+    pub(super) is_retry: bool,
 }
 
 impl PaymentArguments {
@@ -70,14 +66,7 @@ impl PaymentArguments {
     }
 
     pub(super) fn expected(&self) -> Expected {
-        Expected { total: self.expected_total.or(self.shown.total), ..self.shown.clone() }
-    }
-
-    /// Restores the cart that the first call showed, and returns the key to send.
-    pub(super) fn restore_from_key<'a>(&mut self, key: &'a str) -> Result<&'a str, CliError> {
-        let (sent, shown) = retry_key::read(key)?;
-        (self.shown, self.is_retry) = (shown, true);
-        Ok(sent)
+        Expected { total: self.expected_total, ..Expected::default() }
     }
 
     pub(super) fn card(self) -> Result<Card, CliError> {

@@ -65,7 +65,7 @@ const KINDS: &[Row] = &[
     ("Fsync", Store, "guarantees", "Nothing is acknowledged, promised or voted for before it is on disk, so a crash can’t take it back. A Raft node stores its vote again when that has won."),
     ("Commit", Commit, "guarantees", "This node knows that a majority has stored the entry, so it applies it to its state machine."),
     ("BeginPurchase BeginOrder Checkout", Call, "purchase-saga#steps", "Step 1 of the saga checks and freezes the cart. From here on, any frontend can finish the purchase."),
-    ("Reserve", Call, "purchase-saga#steps", "Step 2 of the saga holds the stock, and fixes the prices."),
+    ("Reserve ReserveQuoted", Call, "purchase-saga#steps", "Step 2 of the saga holds the stock, and fixes the prices."),
     ("AuthorizePayment", Call, "purchase-saga#steps", "Step 3 of the saga asks the bank over SOAP. The ledger replicates the decision, so a retry gets the same one."),
     ("CommitReservation", Call, "purchase-saga#steps", "Step 4 is the saga’s commit point: the stock is sold, and the purchase can only go forward."),
     ("CompletePurchase CompleteOrder", Call, "purchase-saga#steps", "Step 5 of the saga records the purchase, and empties the cart."),

@@ -17,6 +17,8 @@ pub struct Buyer {
     saved: Vec<ItemId>,
 }
 
+const REPRICINGS_MAX: usize = 5;
+
 impl Buyer {
     pub fn new(shop: &Shop, first: usize) -> Result<Self, Error> {
         let client = BuyerClient::new(shop.buyer_servers.clone(), shop.profile.client_options(first))?;
@@ -63,7 +65,15 @@ impl Buyer {
             _ => {
                 let unknown = || Error::Configuration(format!("{} is not a buyer call", function.name()));
                 let call = BuyerCall::draw(function, &self.shop, random).ok_or_else(unknown)?;
-                call.send(client).await?;
+                let mut sent = call.send(client).await;
+                // As a person would, look at the new price and pay again.
+                for _ in 0..REPRICINGS_MAX {
+                    if sent.as_ref().is_err_and(|error| error.code() == Some("price_changed")) {
+                        client.cart().await?;
+                        sent = call.send(client).await;
+                    }
+                }
+                sent?;
                 self.track_cart(&call);
             }
         }

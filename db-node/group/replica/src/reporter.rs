@@ -1,13 +1,12 @@
 //! Keeps a member's report in the log current. From these the group derives its cluster version, its
 //! deduplication budget and the date. A group in which nothing changes writes no reports.
 //!
-//! The version rises once all members accept it. A member that is lost for good would hold it back for ever, so up to
-//! the version of the last release, which frontends need, a majority reports for those that it can't reach.
+//! The version rises once all members accept it. A member that is lost for good would hold it back for ever, and
+//! frontends send the newest commands, so a majority reports for those that it can't reach.
 
 use std::time::Duration;
 
 use agora_machine::{ClusterState, report_command};
-use agora_proto::limits::RELEASED_CLUSTER_VERSION;
 use agora_proto::system::Report;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -104,17 +103,14 @@ impl Reporter {
     }
 }
 
-/// The reports that take the group to the version of the last release, once a majority with this member accepts it, and
-/// all others are unreachable.
+/// The reports that take the group to this member's version, once a majority accepts it and all others are unreachable.
 /// They leave the clock offset and the budget where they are, and a member that returns replaces its own.
 fn for_the_absent(own: &Report, cluster: &ClusterState, unreachable: &[u64]) -> Vec<Report> {
-    let accepts = |member: &u64| {
-        cluster.report_of(*member).is_some_and(|it| it.max_version >= RELEASED_CLUSTER_VERSION)
-    };
+    let accepts =
+        |member: &u64| cluster.report_of(*member).is_some_and(|it| it.max_version >= own.max_version);
     let absent: Vec<u64> = cluster.members.keys().copied().filter(|member| !accepts(member)).collect();
-    let has_majority =
-        own.max_version >= RELEASED_CLUSTER_VERSION && 2 * absent.len() < cluster.members.len();
-    if cluster.version >= RELEASED_CLUSTER_VERSION
+    let has_majority = 2 * absent.len() < cluster.members.len();
+    if cluster.version >= own.max_version
         || !has_majority
         || !absent.iter().all(|it| unreachable.contains(it))
     {
@@ -122,7 +118,6 @@ fn for_the_absent(own: &Report, cluster: &ClusterState, unreachable: &[u64]) -> 
     }
     let report = |member| Report {
         member,
-        max_version: RELEASED_CLUSTER_VERSION,
         clock_offset_ms: cluster.clock_offset_ms,
         dedup_budget_bytes: cluster.dedup_budget_bytes,
         ..own.clone()
@@ -183,8 +178,8 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_reaches_the_released_version_only_without_the_unreachable() {
-        const NEW: u32 = RELEASED_CLUSTER_VERSION;
+    fn a_majority_reaches_its_version_only_without_the_unreachable() {
+        const NEW: u32 = agora_machine::CLUSTER_VERSION;
         assert_eq!(version_reached(&[NEW, NEW, 4], &[2]), NEW);
         assert_eq!(version_reached(&[NEW, NEW, 4], &[]), 4, "one that runs speaks for itself");
         assert_eq!(version_reached(&[NEW, 0, NEW, 8, NEW], &[1, 3]), NEW);

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 
 use agora_machine::{EVENTS, Timestamp};
+use agora_proto::Cents;
 use agora_proto::common::{Code, ItemId, Refusal};
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES, RESERVATION_HOLD};
+use agora_proto::quote::{self, QuotedLine};
 use agora_proto::v1::product::ReserveLine;
 use agora_proto::v1::product::response::Body;
 use agora_sabotage::Guarantee;
@@ -23,13 +25,14 @@ use crate::state::ProductDb;
 use crate::validate;
 
 impl ProductDb {
-    /// Holds all lines. A retry returns the reservation's current state.
+    /// Holds all lines, unless they differ from the quoted `terms`. A retry returns the reservation's current state.
     pub(crate) fn reserve(
         &mut self,
         now: Timestamp,
         id: PurchaseId,
         buyer: u64,
         lines: &[ReserveLine],
+        terms: Option<&[u8]>,
     ) -> Result<Body, Refusal> {
         let wanted = sorted_lines(lines)?;
         if let Some(existing) = self.reservation_at(now, id) {
@@ -40,6 +43,9 @@ impl ProductDb {
         }
         let lines =
             wanted.iter().map(|(key, quantity)| self.line(*key, *quantity)).collect::<Result<Vec<_>, _>>()?;
+        if terms.is_some_and(|terms| terms != self.terms(&lines)) {
+            return Err(not_as_quoted(&lines));
+        }
         for line in &lines {
             self.move_units(line.item, Movement::Hold, line.quantity.into());
         }
@@ -81,6 +87,21 @@ impl ProductDb {
         }
         let (price_cents, name, seller) = (item.price_cents, item.name.as_str().into(), item.seller);
         Ok(Line { item: key, quantity, price_cents, name, seller })
+    }
+
+    fn terms(&self, lines: &[Line]) -> [u8; 16] {
+        quote::terms(lines.iter().filter_map(|line| {
+            let (item, details) = (self.offered(line.item)?, self.details.get(line.item));
+            Some(QuotedLine {
+                item: line.item.into(),
+                quantity: line.quantity,
+                price_cents: item.price_cents,
+                condition: item.condition.into(),
+                name: &item.name,
+                title: details.map_or("", |details| &details.title),
+                image_url: details.map_or("", |details| &details.image_url),
+            })
+        }))
     }
 
     /// Sells the units and credits their sellers. Idempotent. The payment is recorded too, so that any
@@ -203,6 +224,13 @@ impl Reservation {
             conflict("the purchase has reserved other lines")
         }
     }
+}
+
+fn not_as_quoted(lines: &[Line]) -> Refusal {
+    let amounts = lines.iter().map(|line| line.price_cents.saturating_mul(line.quantity.into()));
+    let total = Cents(amounts.fold(0, u64::saturating_add));
+    let detail = format!("the cart is no longer as it was shown, and costs {total} now; nothing was bought");
+    Refusal::new(Code::PriceChanged, detail)
 }
 
 /// Validates the lines and sorts them by item.
