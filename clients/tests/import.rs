@@ -66,7 +66,7 @@ async fn an_update_changes_stock_once_and_never_under_an_earlier_runs_key() {
             units.clone(),
             page(&[mug("6.00", 2)]),
         ];
-        let (code, report, writes) = import(file, &["--update"], steps).await;
+        let (code, report, writes) = import(file, &["--update", "--stock", "set"], steps).await;
         assert_eq!((code, &report["updated"]), (0, &json!(1)));
         assert_eq!(Vec::from_iter(writes.iter().map(body)), [json!({"price": "6.00"}), json!({"delta": 3})]);
         keys.push(writes[1].key.clone());
@@ -75,8 +75,74 @@ async fn an_update_changes_stock_once_and_never_under_an_earlier_runs_key() {
 
     let (_, report, writes) = import(file, &["--update"], vec![page(&[mug("6.00", 5)])]).await;
     assert_eq!((&report["updated"], &report["skipped"], writes.len()), (&json!(0), &json!(1), 0));
-    let (_, report, writes) = import(file, &["--update", "--dry-run"], vec![page(&[mug("5.00", 2)])]).await;
+    let (_, report, writes) =
+        import(file, &["--update", "--dry-run", "--stock", "set"], vec![page(&[mug("5.00", 2)])]).await;
     assert_eq!((&report["updated"], writes.len()), (&json!(1), 0));
+}
+
+#[tokio::test]
+async fn a_quantity_replaces_the_stock_only_by_choice() {
+    let file = b"sku,price,quantity\nM,6,5";
+    let steps = || vec![page(&[mug("5.00", 2)]), Step::ok(&mug("6.00", 2).to_string())];
+    let (code, error, writes) = import(file, &["--update", "--skip-invalid"], steps()).await;
+    assert_eq!((code, writes.len()), (2, 0));
+    assert!(error["error"]["detail"].as_str().unwrap().contains("--stock keep"), "{error}");
+    let (code, _, writes) = import(file, &["--update", "--stock", "keep"], steps()).await;
+    assert_eq!((code, Vec::from_iter(writes.iter().map(body))), (0, vec![json!({"price": "6.00"})]));
+}
+
+/// An export that saw three mugs.
+fn export() -> String {
+    let item = serde_json::from_value::<agora_clients::model::Item>(mug("5.00", 3)).unwrap();
+    agora_catalog::write([(item.item_id, &item.into(), &Default::default())])
+}
+
+fn units(quantity: u64) -> Step {
+    Step::ok(&json!({"item_id": "3-1", "quantity": quantity}).to_string())
+}
+
+#[tokio::test]
+async fn an_exports_difference_has_one_key_in_every_retry_and_every_run() {
+    let export = export();
+    let file = export.replace("5.00,3", "5.00,5");
+    let steps = vec![page(&[mug("5.00", 2)]), Step::Close, units(4)];
+    let (code, report, mut writes) = import(file.as_bytes(), &["--update"], steps).await;
+    assert_eq!((code, &report["updated"]), (0, &json!(1)));
+    let (code, report, again) =
+        import(file.as_bytes(), &["--update"], vec![page(&[mug("5.00", 4)]), units(4)]).await;
+    assert_eq!((code, &report["updated"], &report["skipped"]), (0, &json!(0), &json!(1)));
+    writes.extend(again);
+    assert_eq!(Vec::from_iter(writes.iter().map(body)), vec![json!({"delta": 2}); 3]);
+
+    let steps = vec![page(&[mug("5.00", 4)]), Step::problem(422, "idempotency_key_reused", "no")];
+    let (code, error, edited) =
+        import(export.replace("5.00,3", "5.00,6").as_bytes(), &["--update"], steps).await;
+    assert!(
+        code == 2 && error["error"]["detail"].as_str().unwrap().contains("Export your items again"),
+        "{error}"
+    );
+    assert!(writes.iter().all(|write| write.key == edited[0].key));
+}
+
+#[tokio::test]
+async fn an_export_takes_away_no_more_than_is_left() {
+    let steps = vec![page(&[mug("5.00", 2)]), Step::problem(409, "insufficient_stock", "no"), units(0)];
+    let (code, _, writes) =
+        import(export().replace("5.00,3", "5.00,0").as_bytes(), &["--update"], steps).await;
+    assert_eq!(
+        (code, Vec::from_iter(writes.iter().map(body))),
+        (0, vec![json!({"delta": -3}), json!({"delta": -2})])
+    );
+}
+
+#[tokio::test]
+async fn a_draft_goes_off_sale_and_is_named() {
+    let steps = || vec![page(&[mug("5.00", 2)]), Step::status(204, "")];
+    let (code, report, writes) = import(b"sku,status\nM,draft", &["--update"], steps()).await;
+    assert_eq!((code, &report["removed"]), (0, &json!(["3-1"])));
+    assert_eq!((&*writes[0].method, &*writes[0].path, writes.len()), ("DELETE", "/v1/items/3-1", 1));
+    let (_, report, writes) = import(b"sku,status\nM,draft", &["--update", "--dry-run"], steps()).await;
+    assert_eq!((&report["removed"], writes.len()), (&json!(["3-1"]), 0));
 }
 
 #[tokio::test]

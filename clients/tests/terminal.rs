@@ -264,3 +264,25 @@ async fn an_import_asks_for_the_stock_that_its_file_lacks() {
     declined.shows("--default-quantity");
     assert_eq!(declined.child.wait().unwrap().code(), Some(2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_asks_before_it_replaces_the_stock() {
+    let listing = r#"{"items":[{"item_id":"3-1","seller_id":4,"name":"Mug","category":3,"keywords":[],
+        "condition":"new","price":"5.00","quantity":2,"thumbs_up":0,"thumbs_down":0,"sku":"M"}]}"#;
+    let (server, state) = (Server::playing([Step::ok(listing)]).await, tempfile::tempdir().unwrap());
+    let file = state.path().join("items.csv");
+    std::fs::write(&file, "sku,quantity\nM,5\n").unwrap();
+    for (answer, report) in [("keep\r", "Items to update: 0."), ("set\r", "Items to update: 1.")] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_seller"));
+        command
+            .arg("import")
+            .arg(&file)
+            .args(["--update", "--dry-run", "--server", &server.url()])
+            .env_clear();
+        let mut terminal = Terminal::running(command, state.path());
+        terminal.shows("stock (keep or set): ");
+        terminal.types(answer);
+        terminal.shows(report);
+        terminal.ends();
+    }
+}

@@ -16,6 +16,10 @@ const CODES: &str = "\
     USN UYI UYU UYW UZS VED VES VND VUV WST XAD XAF XAG XAU XBA XBB XBC XBD XCD XCG XDR XOF XPD XPF XPT \
     XSU XTS XUA XXX YER ZAR ZMW ZWG ZWL";
 
+const WITHOUT_DECIMALS: &str = "BIF CLP DJF GNF ISK JPY KMF KRW PYG RWF UGX UYI VND VUV XAF XOF XPF";
+/// ISO 4217 lists IQD too, but its thousandths are out of use, so `25.000` may well be 25,000 dinars.
+const WITH_THREE_DECIMALS: &str = "BHD JOD KWD LYD OMR TND";
+
 /// An ISO 4217 currency. The default is USD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Currency(&'static str);
@@ -29,6 +33,15 @@ impl Currency {
     /// Three capital letters.
     pub fn code(self) -> &'static str {
         self.0
+    }
+
+    /// How many decimals people write: 0, 2 or 3.
+    pub fn decimals(self) -> u8 {
+        match self.0 {
+            code if WITHOUT_DECIMALS.contains(code) => 0,
+            code if WITH_THREE_DECIMALS.contains(code) => 3,
+            _ => 2,
+        }
     }
 }
 

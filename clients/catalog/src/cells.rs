@@ -1,12 +1,12 @@
 //! Parses cells into item fields, enforcing the servers' limits.
 
-use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{
     IMAGE_URL_CHARS, ITEM_NAME_CHARS, KEYWORD_CHARS, KEYWORDS, PRICE_MAX_CENTS, SKU_CHARS, UNITS_MAX,
 };
 use agora_proto::spreadsheet::unescape;
 use agora_proto::text::{is_blank, is_image_url};
+use agora_proto::{Cents, Currency};
 use unicode_segmentation::UnicodeSegmentation;
 
 use crate::item::Condition;
@@ -82,8 +82,8 @@ pub fn condition(cell: &str) -> Result<Condition, String> {
         .ok_or_else(|| "must be new or used".into())
 }
 
-pub fn price(cell: &str) -> Result<Cents, String> {
-    match typed::price(cell)? {
+pub fn price(cell: &str, shop: Option<Currency>) -> Result<Cents, String> {
+    match typed::price_in(cell, shop)? {
         price @ Cents(1..=PRICE_MAX_CENTS) => Ok(price),
         _ => Err(format!("must be from 0.01 to {}", Cents(PRICE_MAX_CENTS))),
     }

@@ -1,6 +1,9 @@
 //! Writes a seller's items as CSV that can be imported again.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use agora_proto::common::ItemId;
+use agora_proto::limits::UNITS_MAX;
 use agora_proto::spreadsheet::escape;
 use serde_json::json;
 
@@ -9,19 +12,38 @@ use crate::{ItemDetails, NewItem, cells};
 const CLASSIC_HEADER: &str = "name,category,keywords,condition,price,quantity";
 const DETAILS: [&str; 6] = ["sku", "title", "description", "tags", "image_url", "category_name"];
 
+/// The stock that an export saw. The time tells exports apart, and shares the cell so that neither is deleted alone.
+#[derive(Clone, Copy, Debug)]
+pub struct ExportedStock {
+    pub units: u64,
+    pub at: SystemTime,
+}
+
+impl ExportedStock {
+    pub fn parse(cell: &str) -> Result<Self, String> {
+        let parts = cell.split_once(" at ").and_then(|(units, at)| {
+            let units = units.parse().ok().filter(|units| *units <= UNITS_MAX)?;
+            Some(ExportedStock { units, at: humantime::parse_rfc3339(at).ok()? })
+        });
+        parts.ok_or_else(|| "not as it was exported; restore or clear this cell".into())
+    }
+}
+
 /// Formats items as CSV that can be imported again, escaping spreadsheet formulas. Agora's own columns are followed by
-/// the column `item_id` and by each detail that some item has.
+/// `item_id`, each detail that some item has, and `exported_stock`.
 pub fn write<'a>(items: impl IntoIterator<Item = (ItemId, &'a NewItem, &'a ItemDetails)>) -> String {
     let items =
         Vec::from_iter(items.into_iter().map(|(id, item, details)| (id, item, detail_cells(details))));
     let used = Vec::from_iter((0..DETAILS.len()).filter(|at| items.iter().any(|it| !it.2[*at].is_empty())));
     let header = used.iter().fold(format!("{CLASSIC_HEADER},item_id"), |row, at| row + "," + DETAILS[*at]);
+    let now = humantime::format_rfc3339_millis(SystemTime::now().max(UNIX_EPOCH));
     let rows = items.iter().map(|(id, item, details)| {
         // Without the apostrophe, a spreadsheet turns 3-17 into a date.
         let start = format!("{},'{id}", classic_cells(item));
-        used.iter().fold(start, |row, at| row + "," + &quoted(&details[*at]))
+        let row = used.iter().fold(start, |row, at| row + "," + &quoted(&details[*at]));
+        format!("{row},{} at {now}", item.quantity)
     });
-    let csv = rows.fold(header + "\n", |csv, row| csv + &row + "\n");
+    let csv = rows.fold(header + ",exported_stock\n", |csv, row| csv + &row + "\n");
     // Without a byte order mark, Excel assumes a legacy encoding.
     if csv.is_ascii() { csv } else { format!("\u{feff}{csv}") }
 }

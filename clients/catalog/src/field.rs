@@ -16,6 +16,8 @@ pub enum Field {
     Price,
     Quantity,
     ItemId,
+    /// What `seller items --csv` saw, and when.
+    ExportedStock,
     Sku,
     Title,
     Description,
@@ -57,7 +59,7 @@ pub enum Field {
 pub const FIELD_COUNT: usize = Field::SaleEnds as usize + 1;
 
 /// The fields that users can name. The classic six come first.
-const NAMED: [(Field, &str); 21] = [
+const NAMED: [(Field, &str); 22] = [
     (Field::Name, "name"),
     (Field::Category, "category"),
     (Field::Keywords, "keywords"),
@@ -65,6 +67,7 @@ const NAMED: [(Field, &str); 21] = [
     (Field::Price, "price"),
     (Field::Quantity, "quantity"),
     (Field::ItemId, "item_id"),
+    (Field::ExportedStock, "exported_stock"),
     (Field::Sku, "sku"),
     (Field::Title, "title"),
     (Field::Description, "description"),
@@ -96,6 +99,7 @@ pub const CLASSIC: [(Field, &str); 6] = [
 
 const DETAILS: &Synonyms = &[
     (Field::ItemId, "itemid"),
+    (Field::ExportedStock, "exportedstock"),
     (Field::Sku, "sku"),
     (Field::Title, "title"),
     (Field::Description, "description"),
@@ -232,9 +236,9 @@ impl fmt::Display for Field {
 
 /// A set of fields.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Fields(u32);
+pub struct Fields(u64);
 
-const _: () = assert!(FIELD_COUNT <= u32::BITS as usize);
+const _: () = assert!(FIELD_COUNT <= u64::BITS as usize);
 
 impl Fields {
     pub fn insert(&mut self, field: Field) {

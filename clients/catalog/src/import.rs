@@ -30,6 +30,16 @@ pub enum LongNames {
     Truncate,
 }
 
+/// The price of a row whose sale applies today, but will end. An item has one price, which lasts.
+#[derive(Clone, Copy)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+pub enum EndingSales {
+    /// The regular price
+    Regular,
+    /// The sale price, until you change it
+    Sale,
+}
+
 /// How to read a file.
 #[derive(Clone)]
 pub struct ImportOptions {
@@ -49,8 +59,12 @@ pub struct ImportOptions {
     /// The limit on the details of all offers, 256 by default. Each variant repeats its product's description, so
     /// they can far exceed the file.
     pub details_mebibytes: usize,
-    /// [`Import::check_currency`] passes a file in any currency.
+    /// The shop's currency, if it is known. A file that names another one is unusable.
+    pub shop: Option<Currency>,
+    /// Take the amounts of such a file as they are.
     pub ignore_currency: bool,
+    /// Without a choice, a sale that will end is a problem.
+    pub ending_sales: Option<EndingSales>,
 }
 
 impl Default for ImportOptions {
@@ -63,7 +77,9 @@ impl Default for ImportOptions {
             skip_invalid: false,
             update: false,
             details_mebibytes: 256,
+            shop: None,
             ignore_currency: false,
+            ending_sales: None,
         }
     }
 }
@@ -77,11 +93,11 @@ pub struct Import {
     pub truncated: usize,
     /// Headers that name no field.
     pub ignored_columns: Vec<String>,
+    /// In an update, the rows that are not on sale.
+    drafts: Vec<Offer>,
     findings: Findings,
     /// The notes on the file as a whole.
     summary: Vec<String>,
-    currency: Option<FileCurrency>,
-    currency_note: Option<String>,
     options: ImportOptions,
 }
 
@@ -130,7 +146,10 @@ impl Import {
             } else if let Some((offer, full_name)) = reader.read(&row) {
                 self.truncated += usize::from(full_name.is_some());
                 details_bytes += offer.details.bytes();
-                merger.add(offer, full_name, &row, reader.findings);
+                match offer.is_draft {
+                    true => self.drafts.push(offer),
+                    false => merger.add(offer, full_name, &row, reader.findings),
+                }
             }
             if details_bytes >> 20 >= self.options.details_mebibytes {
                 let limit = self.options.details_mebibytes;
@@ -139,11 +158,9 @@ impl Import {
                 ));
             }
         }
-        self.currency = reader.pricing.currency;
-        // This note is for callers that never check the currency.
-        let foreign = self.currency.as_ref().map(|it| &it.code).filter(|code| *code != "USD");
-        self.currency_note =
-            foreign.map(|code| format!("Prices in {code} are read as dollars, not converted."));
+        if let Some(currency) = reader.pricing.currency {
+            self.check_currency(&currency);
+        }
         self.summary.extend(merger.notes(sheet));
         self.summary.extend((self.truncated > 0).then(|| format!("Names truncated: {}.", self.truncated)));
         self.offers = merger.offers;
@@ -163,25 +180,17 @@ impl Import {
         ))
     }
 
-    /// Whether any price, header or currency column names a currency.
-    pub fn names_currency(&self) -> bool {
-        self.currency.is_some()
-    }
-
-    /// Makes the whole file unusable if it names another currency than the shop's. `None` is an unknown shop.
-    pub fn check_currency(&mut self, shop: Option<Currency>) {
-        let Some(FileCurrency { code, signs }) = &self.currency else { return };
-        let Some(shop) = shop else {
-            self.currency_note =
-                Some(format!("Prices are in {code}. The shop's currency could not be checked."));
-            return;
+    /// Makes the whole file unusable if it names another currency than the shop's.
+    fn check_currency(&mut self, FileCurrency { code, signs }: &FileCurrency) {
+        let Some(shop) = self.options.shop else {
+            return self
+                .summary
+                .push(format!("Prices are in {code}. The shop's currency could not be checked."));
         };
         let foreign = signs.iter().filter(|(sign, _)| !currency::has_sign(shop.code(), sign));
-        self.currency_note = None;
         let Some(row) = foreign.map(|(_, row)| *row).min() else { return };
         if self.options.ignore_currency {
-            self.currency_note = Some(format!("Prices in {code} are read as {shop}, not converted."));
-            return;
+            return self.summary.push(format!("Prices in {code} are read as {shop}, not converted."));
         }
         let detail = format!(
             "the prices are in {code}, but this shop sells in {shop} (shop.currency in its cluster file); convert \
@@ -216,13 +225,7 @@ impl Import {
     pub fn notes(&self) -> Vec<String> {
         let ignored = self.ignored_columns.join(", ");
         let ignored = (!ignored.is_empty()).then(|| format!("Columns ignored: {ignored}."));
-        self.currency_note
-            .iter()
-            .chain(&self.summary)
-            .cloned()
-            .chain(self.findings.notes())
-            .chain(ignored)
-            .collect()
+        self.summary.iter().cloned().chain(self.findings.notes()).chain(ignored).collect()
     }
 
     /// Drops the offers that are listed already, and returns their number. One that is listed in another form
@@ -233,6 +236,6 @@ impl Import {
 
     /// Turns the offers for listed items into updates, which may be empty. The new offers remain.
     pub fn take_updates(&mut self, listed: &[(ItemId, NewItem, ItemDetails)]) -> Vec<Update> {
-        update::plan(&mut self.offers, listed, &self.options, &mut self.findings)
+        update::plan(&mut self.offers, &self.drafts, listed, &self.options, &mut self.findings)
     }
 }

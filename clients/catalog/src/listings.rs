@@ -18,12 +18,12 @@ use crate::{ItemDetails, Offer, html, naming};
 /// A seller's listed items, each as the hashes by which offers can match it.
 #[derive(Default)]
 pub struct Listings {
-    keys: BTreeMap<ItemId, Vec<(Rule, Hash)>>,
+    pub(crate) keys: BTreeMap<ItemId, Vec<(Rule, Hash)>>,
     pub(crate) fragile_skus: FragileSkus,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Rule {
+pub enum Rule {
     Identical,
     SkuAndTitle,
     /// The same name or title, and SKUs that differ as if a spreadsheet had rewritten one.
@@ -76,6 +76,19 @@ pub enum Match {
     Ambiguous(ItemId),
     /// Probably this item, but a spreadsheet has rewritten one of the two SKUs.
     Rewritten(ItemId),
+}
+
+impl Match {
+    /// The listed item that the offer is, or may be.
+    pub fn id(self) -> Option<ItemId> {
+        use Match::{Ambiguous, Changed, Included, Listed, New, Repeated, Rewritten};
+        match self {
+            New => None,
+            Listed(id) | Included(id) | Repeated(id) | Changed(id) | Ambiguous(id) | Rewritten(id) => {
+                Some(id)
+            }
+        }
+    }
 }
 
 impl Listings {

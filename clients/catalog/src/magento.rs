@@ -51,7 +51,7 @@ pub struct Magento {
     /// For each SKU, whether its main row is a store view's, and that row's number.
     main_rows: HashMap<String, (bool, usize)>,
     /// The SKUs whose configurable product is disabled. Their own rows still say that they are enabled.
-    disabled_variants: HashSet<String>,
+    pub disabled_variants: HashSet<String>,
 }
 
 impl Magento {
@@ -77,12 +77,10 @@ impl Magento {
         let (_, main_row) = self.main_rows.get(cell(Field::Sku))?;
         if !cell(Field::StoreView).is_empty() && *main_row != row.number {
             Some("Further store views left out")
-        } else if PARENTS.iter().any(|kind| cell(Field::Kind).eq_ignore_ascii_case(kind)) {
-            Some("Configurable, grouped and bundle products, of which only the parts become items")
         } else {
-            self.disabled_variants
-                .contains(cell(Field::Sku))
-                .then_some("Variants of disabled products left out")
+            let is_parent = PARENTS.iter().any(|kind| cell(Field::Kind).eq_ignore_ascii_case(kind));
+            is_parent
+                .then_some("Configurable, grouped and bundle products, of which only the parts become items")
         }
     }
 }

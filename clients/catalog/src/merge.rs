@@ -1,4 +1,4 @@
-//! Adds up the rows that the marketplace would merge.
+//! Adds up the rows that the marketplace would merge. A row with a SKU states that item's whole stock, so it is never added.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher};
@@ -84,11 +84,13 @@ impl<'a> Merger<'a> {
         let (first, same) = (&self.firsts[at], &mut self.offers[at]);
         if first.full_name != full_name {
             findings.report(row.number, Field::Name, format!("once truncated, it equals row {}", same.row));
+        } else if !offer.details.sku.is_empty() {
+            findings.report(row.number, Field::Sku, format!("repeats row {}; keep one of the two", same.row));
         } else if same.item.quantity + offer.item.quantity > UNITS_MAX {
             findings.report(row.number, Field::Quantity, format!("with row {}, over {UNITS_MAX}", same.row));
         } else {
             same.item.quantity += offer.item.quantity;
-            same.id = same.id.or(offer.id);
+            (same.id, same.exported) = (same.id.or(offer.id), same.exported.or(offer.exported));
             if offer.gives(Field::Quantity) {
                 same.given.insert(Field::Quantity);
             }

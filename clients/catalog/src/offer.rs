@@ -5,6 +5,7 @@ use agora_proto::{key_hash, keyword};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
+use crate::export::ExportedStock;
 use crate::field::{Field, Fields};
 use crate::item::{Hash, identity, key_of};
 use crate::{ItemDetails, NewItem};
@@ -24,6 +25,9 @@ pub struct Offer {
     /// Whether the server is to find or create the category by its name.
     pub has_named_category: bool,
     pub(crate) id: Option<ItemId>,
+    pub(crate) exported: Option<ExportedStock>,
+    /// The row is not on sale, and is read only to find its item. It has no price and no stock.
+    pub(crate) is_draft: bool,
     /// What the row states, as opposed to defaults and derived values.
     pub(crate) given: Fields,
     /// How many tags precede those that a brand column adds.

@@ -11,7 +11,7 @@ use crate::header::Header;
 use crate::mapping::flag;
 use crate::sheet::Row;
 use crate::survey::Survey;
-use crate::{cells, currency, typed, words};
+use crate::{EndingSales, ImportOptions, cells, currency, typed, words};
 
 /// The field at fault, and what is wrong with it.
 type Fault = (Field, String);
@@ -19,6 +19,7 @@ type Fault = (Field, String);
 pub struct Pricing<'a> {
     header: &'a Header,
     survey: &'a Survey,
+    options: &'a ImportOptions,
     today: Date,
     /// The currency signs in the headers of the price and of the sale price.
     header_signs: [Option<&'static str>; 2],
@@ -36,11 +37,11 @@ pub struct FileCurrency {
 }
 
 impl<'a> Pricing<'a> {
-    pub fn new(header: &'a Header, survey: &'a Survey) -> Self {
+    pub fn new(header: &'a Header, survey: &'a Survey, options: &'a ImportOptions) -> Self {
         let header_signs = [Field::Price, Field::SalePrice]
             .map(|field| currency::sign_in_text(header.cell(&header.row, field)));
         let in_hundredths = in_hundredths(header, &header.row);
-        Pricing { header, survey, today: Date::today(), header_signs, in_hundredths, currency: None }
+        Pricing { header, survey, options, today: Date::today(), header_signs, in_hundredths, currency: None }
     }
 
     /// Takes the currency from a row of units.
@@ -62,13 +63,16 @@ impl<'a> Pricing<'a> {
     pub fn read(&mut self, row: &Row, findings: &mut Findings) -> Option<Cents> {
         let priced = self.choose(row).and_then(|(field, remark)| {
             let cell = self.header.cell(row, field);
-            let price = cells::price(cell).map_err(|why| (field, quoting(cell, &why)))?;
+            // This comes first, since `12.50` is wrong in a yen shop because it is in dollars. Prose names no currency.
+            if cell.contains(char::is_numeric) {
+                self.check_currency(row, field)?;
+            }
+            let price = cells::price(cell, self.options.shop).map_err(|why| (field, quoting(cell, &why)))?;
             if self.in_hundredths[usize::from(field == Field::SalePrice)] && !cell.contains(['.', ',']) {
                 let why =
                     "seems to be in hundredths; divide the column by 100, and correct its header or unit";
                 return Err((field, quoting(cell, why)));
             }
-            self.check_currency(row, field)?;
             Ok((price, remark))
         });
         let (price, remark) = priced.map_err(|(field, why)| findings.report(row.number, field, why)).ok()?;
@@ -95,9 +99,10 @@ impl<'a> Pricing<'a> {
         if typed::price(sale) == Ok(Cents(0)) {
             return Ok((Field::Price, Some("Sale prices of 0 read as no sale")));
         }
-        let remark = match (self.excluding_sale(row)?, cells::price(regular), cells::price(sale)) {
+        let price = |cell| cells::price(cell, self.options.shop);
+        let remark = match (self.excluding_sale(row)?, price(regular), price(sale)) {
             (Some(Field::OnSale), ..) => "Sale prices ignored, since their rows are not marked as on sale",
-            (Some(_), ..) => "Sale prices ignored, since their dates exclude today",
+            (Some(_), ..) => "Sale prices ignored because of their dates",
             (None, Ok(regular), Ok(sale)) if sale > regular => {
                 if !header.layout.is_shop_export() {
                     return Err((Field::SalePrice, self.exceeds(sale, regular)));
@@ -125,7 +130,7 @@ impl<'a> Pricing<'a> {
         let applies =
             if cell.is_empty() { Some(!self.header.has(Field::OnSale)) } else { words::yes_or_no(cell) };
         match applies {
-            Some(true) => self.date_excluding_today(row),
+            Some(true) => self.excluding_date(row),
             Some(false) => Ok(Some(Field::OnSale)),
             None => {
                 Err((Field::OnSale, quoting(cell, "unclear whether the sale price applies; write yes or no")))
@@ -133,8 +138,8 @@ impl<'a> Pricing<'a> {
         }
     }
 
-    /// The date by which the row's sale has ended or not begun, if there is one.
-    fn date_excluding_today(&self, row: &Row) -> Result<Option<Field>, Fault> {
+    /// The date that rules out the row's sale, if there is one: it has ended, has not begun, or is to end.
+    fn excluding_date(&self, row: &Row) -> Result<Option<Field>, Fault> {
         let mut excluding = None;
         for field in [Field::SaleStarts, Field::SaleEnds] {
             let cell = self.header.cell(row, field);
@@ -155,7 +160,17 @@ impl<'a> Pricing<'a> {
                 _ => return Err((field, quoting(cell, "an ambiguous date; write it as YYYY-MM-DD"))),
             }
         }
-        Ok(excluding)
+        let ends = self.header.cell(row, Field::SaleEnds);
+        match self.options.ending_sales {
+            _ if excluding.is_some() || ends.is_empty() => Ok(excluding),
+            Some(EndingSales::Sale) => Ok(None),
+            Some(EndingSales::Regular) => Ok(Some(Field::SaleEnds)),
+            None => {
+                let why = "the sale will end, but an item keeps its price; choose the price with --ending-sales \
+                           regular or sale";
+                Err((Field::SaleEnds, quoting(ends, why)))
+            }
+        }
     }
 
     /// The currency column goes first, since it can tell which dollar a `$` is.
@@ -194,7 +209,6 @@ fn in_hundredths(header: &Header, row: &Row) -> [bool; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ImportOptions;
     use crate::mapping::Map;
     use crate::sheet::Sheet;
 
@@ -204,8 +218,9 @@ mod tests {
         let sheet = Sheet::new(&format!("product_online,price,special_price,sale_ends\n{}", rows.join("\n")));
         let header = Header::find(&sheet, &Map::default(), &ImportOptions::default()).unwrap();
         let survey = Survey::take(&sheet, &header).unwrap();
+        let options = ImportOptions { ending_sales: Some(EndingSales::Sale), ..ImportOptions::default() };
         let mut pricing =
-            Pricing { today: date::readings("2030-06-15")[0], ..Pricing::new(&header, &survey) };
+            Pricing { today: date::readings("2030-06-15")[0], ..Pricing::new(&header, &survey, &options) };
         let prices = header.rows_below(&sheet).map(|row| pricing.read(&row, &mut Findings::default()));
         let [sale, regular] = [2400, 3200].map(|cents| Some(Cents(cents)));
         assert_eq!(Vec::from_iter(prices), [sale, regular, sale, regular, None]);

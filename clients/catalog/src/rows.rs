@@ -1,11 +1,14 @@
 //! Turns a row into an offer, or says why it is none.
 
+use std::collections::HashMap;
+
 use agora_proto::Cents;
 use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, TITLE_CHARS};
 use agora_proto::text::is_blank;
 
+use crate::export::ExportedStock;
 use crate::field::{Field, Fields, Layout, normalized};
-use crate::findings::Findings;
+use crate::findings::{Findings, quoting};
 use crate::header::Header;
 use crate::magento::Magento;
 use crate::offer::UNCATEGORIZED;
@@ -29,6 +32,8 @@ pub struct RowReader<'a> {
     products: Products<'a>,
     magento: Magento,
     rows_read: usize,
+    /// For each SKU and options, the first row, and whether that has an item id.
+    skus: HashMap<(String, String), (usize, bool)>,
     pub pricing: Pricing<'a>,
     pub findings: &'a mut Findings,
 }
@@ -42,8 +47,18 @@ impl<'a> RowReader<'a> {
         findings: &'a mut Findings,
     ) -> Self {
         let products = Products::new(sheet, header, survey.has_named_categories, findings);
-        let (magento, pricing) = (Magento::survey(sheet, header), Pricing::new(header, survey));
-        RowReader { header, survey, options, products, magento, rows_read: 0, pricing, findings }
+        let (magento, pricing) = (Magento::survey(sheet, header), Pricing::new(header, survey, options));
+        RowReader {
+            header,
+            survey,
+            options,
+            products,
+            magento,
+            rows_read: 0,
+            skus: HashMap::new(),
+            pricing,
+            findings,
+        }
     }
 
     /// The offer, and its name if that was truncated. If there is none, the findings say why.
@@ -56,11 +71,20 @@ impl<'a> RowReader<'a> {
             self.findings.remark(row.number, remark);
             return None;
         }
-        let product = self.products.of(row, self.findings);
+        let mut product = self.products.of(row, self.findings);
+        if self.magento.disabled_variants.contains(self.header.cell(row, Field::Sku)) {
+            product.status = Status::Withdrawn;
+        }
         match product.status {
+            Status::Withdrawn => {
+                self.findings.remark(row.number, "Drafts and unpublished products left out");
+                return self.options.update.then(|| self.offer(row, product))?;
+            }
+            _ if self.header.layout.is_shop_export() && self.pricing.is_free(row) => {
+                self.findings.remark(row.number, "Free products left out, since a price is at least 0.01");
+            }
             Status::OnSale | Status::SoldOut => return self.offer(row, product),
             Status::Unknown(why) => self.findings.report(row.number, Field::Status, why),
-            Status::Withdrawn => self.findings.remark(row.number, "Drafts and unpublished products left out"),
         }
         None
     }
@@ -90,8 +114,6 @@ impl<'a> RowReader<'a> {
             && header.options(row).next().is_none()
         {
             Some("Further images left out")
-        } else if header.layout.is_shop_export() && self.pricing.is_free(row) {
-            Some("Free products left out, since a price is at least 0.01")
         } else {
             None
         }
@@ -138,11 +160,16 @@ impl<'a> RowReader<'a> {
             self.findings.remark(row.number, TAGS_LEFT_OUT);
         }
         let condition = self.condition(row, &condition, &mut given);
-        let price = self.price(row, &mut given);
-        let quantity = self.quantity(row, &status, &mut given);
+        let is_draft = status == Status::Withdrawn;
+        let price = if is_draft { Some(Cents(0)) } else { self.price(row, &mut given) };
+        let quantity = if is_draft { Some(0) } else { self.quantity(row, &status, &mut given) };
         details.sku = self.sku(row).unwrap_or_default();
-        let id = Some(header.cell(row, Field::ItemId)).filter(|cell| self.options.update && !cell.is_empty());
-        let id = id.and_then(|cell| self.findings.parse(row.number, Field::ItemId, cell, cells::item_id));
+        if !is_draft && !details.sku.is_empty() {
+            self.claim_sku(row, &details.sku);
+        }
+        let id = self.for_update(row, Field::ItemId, cells::item_id);
+        // A row without an id may be a new item that was copied from another's row, along with this cell.
+        let exported = id.and_then(|_| self.for_update(row, Field::ExportedStock, ExportedStock::parse));
         for field in [Field::Sku, Field::Title, Field::Description, Field::Tags] {
             if header.has(field) {
                 given.insert(field);
@@ -171,12 +198,32 @@ impl<'a> RowReader<'a> {
             details,
             has_named_category,
             id,
+            exported,
+            is_draft,
             given,
             own_tags,
             is_branded,
             has_spare_category,
         };
         (self.findings.problem_count == problems).then_some((offer, full_name))
+    }
+
+    /// Parses a cell that only an update reads, if it is filled.
+    fn for_update<T>(&mut self, row: &Row, field: Field, parse: fn(&str) -> Result<T, String>) -> Option<T> {
+        let cell =
+            Some(self.header.cell(row, field)).filter(|cell| self.options.update && !cell.is_empty())?;
+        self.findings.parse(row.number, field, cell, parse)
+    }
+
+    /// A SKU names one item. Only variants may share it, and items that their ids tell apart.
+    fn claim_sku(&mut self, row: &Row, sku: &str) {
+        let has_id = !self.header.cell(row, Field::ItemId).is_empty();
+        let key = (sku.to_owned(), self.variant_options(row, ""));
+        let (first, first_has_id) = *self.skus.entry(key).or_insert((row.number, has_id));
+        if first != row.number && !(has_id && first_has_id) {
+            let why = format!("row {first} has this SKU too; keep one of the two, or give each its own SKU");
+            self.findings.report(row.number, Field::Sku, quoting(sku, &why));
+        }
     }
 
     /// The name, and its full form if it was truncated. Adds the options to the title.

@@ -8,47 +8,66 @@ use crate::digits::ascii_digits;
 const NUMBER_BYTES_MAX: usize = 255;
 const GROUP_MARKS: [char; 8] = [',', '.', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’'];
 
-/// Parses a price such as `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00` or `2.490E+01`.
+/// An amount as a person typed it. What it is worth depends on the shop's currency.
+#[derive(Clone, Debug)]
+pub struct Amount(String);
+
+impl Amount {
+    /// Refuses only what is an amount in no currency.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        hundredths(text, 3).or_else(|why| hundredths(text, 0).map_err(|_| why))?;
+        Ok(Amount(text.to_owned()))
+    }
+
+    /// The value if every shop reads the same: a plain whole number.
+    pub fn in_any_shop(&self) -> Option<Cents> {
+        price(&self.0).ok().filter(|it| it.0.is_multiple_of(100) && currency::sign(&self.0).is_none())
+    }
+
+    /// Refuses the sign of another currency, and a fraction that this one does not have.
+    pub fn in_shop(&self, shop: Currency) -> Result<Cents, String> {
+        match currency::sign(&self.0).filter(|sign| !currency::has_sign(shop.code(), sign)) {
+            Some(sign) => {
+                Err(format!("it is in {sign}, but this shop sells in {shop}; nothing is converted"))
+            }
+            None => price_in(&self.0, Some(shop)),
+        }
+    }
+}
+
+/// Parses a price such as `24.90`, `$24.90`, `24,90 €`, `1,299.00`, `1.299,00` or `2.490E+01`, for an unknown shop.
 pub fn price(text: &str) -> Result<Cents, String> {
+    price_in(text, None)
+}
+
+/// Leaves a foreign sign to the caller, since a file has other ways to name its currency too.
+pub(crate) fn price_in(text: &str, shop: Option<Currency>) -> Result<Cents, String> {
+    let foreign =
+        currency::sign(text).filter(|sign| shop.is_none_or(|it| !currency::has_sign(it.code(), sign)));
+    let written_in = foreign.and_then(|sign| Currency::from_code(currency::code(sign))).or(shop);
+    let amount = hundredths(text, written_in.unwrap_or_default().decimals())?;
+    match shop.filter(|shop| shop.decimals() == 0 && !amount.0.is_multiple_of(100)) {
+        Some(shop) => Err(format!("{shop} has no fractions; write a whole number")),
+        None => Ok(amount),
+    }
+}
+
+/// `decimals` are those of the currency.
+fn hundredths(text: &str, decimals: u8) -> Result<Cents, String> {
     let text = ascii_digits(text.trim()).to_uppercase();
     let sign = currency::sign(&text).unwrap_or_default();
-    let amount = without_sign(&text, sign).unwrap_or(&text).trim();
-    // The yen, the won and the dong have no fractions, so `2,980` is not ambiguous.
-    let is_whole = ["JPY", "KRW", "VND"].contains(&currency::code(sign))
-        && amount.split_once(',').is_some_and(|(_, units)| units.len() == 3);
-    let amount = if is_whole { &format!("{amount}.00") } else { amount };
-    let (whole, fraction) = decimal(amount, "an amount like 12.34")?;
+    let (whole, fraction) =
+        decimal(without_sign(&text, sign).unwrap_or(&text), decimals, "an amount like 12.34")?;
     // Binary floating point leaves noise such as 24.899999999999999.
     let carry = match fraction.get(2..).unwrap_or_default() {
         "" => 0,
         noise if noise.starts_with("00000000") => 0,
         noise if noise.starts_with("99999999") => 1,
-        _ => return Err("at most two decimals are allowed".into()),
+        _ => return Err("at most two decimals are allowed, since amounts are kept in hundredths".into()),
     };
     let Cents(cents) =
         format!("{whole}.{fraction:0<2.2}").parse::<Cents>().map_err(|error| error.to_string())?;
     Ok(Cents(cents.saturating_add(carry)))
-}
-
-/// A typed price, with the sign or code that it was written with.
-#[derive(Clone, Copy, Debug)]
-pub struct SignedPrice {
-    /// The number.
-    pub amount: Cents,
-    /// The sign or code, if there was one.
-    pub sign: Option<&'static str>,
-}
-
-impl SignedPrice {
-    /// Fails with what is wrong.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        Ok(SignedPrice { amount: price(text)?, sign: currency::sign(text) })
-    }
-
-    /// Whether an amount in this currency may be written so.
-    pub fn suits(self, shop: Currency) -> bool {
-        self.sign.is_none_or(|sign| currency::has_sign(shop.code(), sign))
-    }
 }
 
 /// An abbreviation such as `руб.` may have its dot, but in `$.50` the dot belongs to the amount.
@@ -65,7 +84,7 @@ fn without_sign<'a>(text: &'a str, sign: &str) -> Option<&'a str> {
 /// Parses a whole number up to `most`, such as `12`, `12.00` or `1 200`.
 pub fn count(text: &str, most: u64) -> Result<u64, String> {
     let expected = format!("a whole number from 0 to {most}");
-    let (whole, fraction) = decimal(&ascii_digits(text), &expected)?;
+    let (whole, fraction) = decimal(&ascii_digits(text), 2, &expected)?;
     whole.parse().ok().filter(|count| *count <= most && fraction.is_empty()).ok_or(format!("not {expected}"))
 }
 
@@ -81,8 +100,8 @@ fn scientific(text: &str) -> Option<(String, String)> {
     Some((format!("0{}", whole.trim_start_matches('0')), fraction.trim_end_matches('0').to_owned()))
 }
 
-/// The digits before the decimal mark, and those after it without trailing zeros.
-fn decimal(text: &str, expected: &str) -> Result<(String, String), String> {
+/// The digits before the decimal mark, and those after it without trailing zeros. `decimals` is how many are usual.
+fn decimal(text: &str, decimals: u8, expected: &str) -> Result<(String, String), String> {
     let text = text.trim();
     let text = text.strip_prefix('+').unwrap_or(text);
     if text.len() > NUMBER_BYTES_MAX {
@@ -102,10 +121,14 @@ fn decimal(text: &str, expected: &str) -> Result<(String, String), String> {
     if digits.is_empty() || !is_grouped || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(format!("not {expected}"));
     }
-    if fraction.len() == 3 && may_lead(whole) {
-        return Err(format!("ambiguous: write {digits} for thousands, or else at most two decimals"));
+    // A lone mark before three digits may group thousands. Yen are written as `2,980`, and dinars as `18.600`.
+    match (fraction.len() == 3 && may_lead(whole), decimals, mark) {
+        (true, 0, Some(',')) => Ok((digits, String::new())),
+        (false, ..) | (true, 3, Some('.')) => {
+            Ok((format!("0{}", groups.concat()), fraction.trim_end_matches('0').to_owned()))
+        }
+        _ => Err(format!("ambiguous: write {digits} for thousands, or else at most two decimals")),
     }
-    Ok((format!("0{}", groups.concat()), fraction.trim_end_matches('0').to_owned()))
 }
 
 /// Splits comma-separated lists such as `red, mug`.
@@ -163,6 +186,52 @@ mod tests {
         }
         for text in ["24 kg", "2万円", "1,299 zł", "$5 €", "kr.50", "5 тыс. руб."] {
             assert!(price(text).is_err(), "{text}");
+        }
+    }
+
+    fn in_shop(code: &str, text: &str) -> Result<Cents, String> {
+        Amount::parse(text)?.in_shop(Currency::from_code(code).unwrap())
+    }
+
+    #[test]
+    fn an_amount_has_the_sign_and_the_decimals_of_its_shop() {
+        for (shop, text, cents) in [
+            ("JPY", "2,980", 298_000),
+            ("JPY", "￥2980", 298_000),
+            ("JPY", "2980.00", 298_000),
+            ("KWD", "18.600", 1860),
+            ("KWD", "1,018.600 KWD", 101_860),
+            ("CNY", "¥12.50", 1250),
+            ("USD", "$5", 500),
+        ] {
+            assert_eq!(in_shop(shop, text), Ok(Cents(cents)), "{text}");
+        }
+        for (shop, text, why) in [
+            ("USD", "¥2,980", "in ¥, but this shop sells in USD"),
+            ("USD", "€5", "in €, but this shop sells in USD"),
+            ("USD", "2,980", "ambiguous"),
+            ("USD", "18.600", "ambiguous"),
+            ("JPY", "2980.5", "JPY has no fractions"),
+            ("JPY", "500.000", "ambiguous"),
+            ("KWD", "18.605", "kept in hundredths"),
+            ("KWD", "18,600", "ambiguous"),
+        ] {
+            assert!(in_shop(shop, text).unwrap_err().contains(why), "{text}");
+        }
+    }
+
+    #[test]
+    fn no_two_shops_read_one_text_as_different_amounts() {
+        let (mut random, alphabet) = (StdRng::seed_from_u64(1), Vec::from_iter("000125.,., $¥".chars()));
+        for _ in 0..5_000 {
+            let length = random.random_range(1..8);
+            let text = String::from_iter((0..length).map(|_| alphabet.choose(&mut random).unwrap()));
+            let readings = ["JPY", "USD", "KWD"].map(|shop| in_shop(shop, &text).ok());
+            let mut amounts = readings.iter().flatten();
+            assert!(amounts.next().is_none_or(|first| amounts.all(|it| it == first)), "{text}");
+            assert!(readings[0].is_none_or(|yen| yen.0.is_multiple_of(100)), "{text}");
+            let shared = Amount::parse(&text).ok().and_then(|it| it.in_any_shop());
+            assert!(shared.is_none() || readings == [shared; 3], "{text}");
         }
     }
 

@@ -2,16 +2,45 @@
 
 use std::collections::HashMap;
 use std::mem::take;
+use std::time::Duration;
 
 use agora_proto::common::ItemId;
 use agora_proto::{Cents, keyword};
 
+use crate::export::ExportedStock;
 use crate::field::Field;
 use crate::findings::Findings;
 use crate::item::folded;
 use crate::listings::Match;
 use crate::product::TAGS_LEFT_OUT;
 use crate::{Condition, ImportOptions, ItemDetails, Listings, NewItem, Offer, sku};
+
+/// The marketplace keeps a key for 24 hours. The last hour is left for a long run, and for clocks that differ.
+const EXPORT_AGE_MAX: Duration = Duration::from_secs(23 * 60 * 60);
+
+/// A change of an item's stock.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Restock {
+    /// The stock now.
+    pub listed: u64,
+    /// The units to add, or to take away.
+    pub delta: i64,
+    /// For the seller's edit of an export, the idempotency key that makes it apply once. Without one, the change
+    /// replaces the stock, which would put units that were sold since the file was written on sale again.
+    pub key: Option<String>,
+}
+
+impl Restock {
+    fn new(id: ItemId, listed: u64, wanted: u64, exported: Option<ExportedStock>) -> Option<Self> {
+        // In an older export, an edit may have been applied under a key that is forgotten by now.
+        let is_recent = |it: &ExportedStock| it.at.elapsed().is_ok_and(|age| age < EXPORT_AGE_MAX);
+        let exported = exported.filter(|it| it.units == wanted || is_recent(it));
+        let delta = wanted.cast_signed() - exported.map_or(listed, |it| it.units).cast_signed();
+        // The key leaves out the delta, so that a second edit of one export is refused, and not added to the first.
+        let key = exported.map(|it| format!("restock.{id}.{}", humantime::format_rfc3339_millis(it.at)));
+        (delta != 0).then_some(Restock { listed, delta, key })
+    }
+}
 
 /// The difference between a row and its listed item. A field that is `None` stays as it is.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -23,8 +52,9 @@ pub struct Update {
     pub keywords: Option<Vec<String>>,
     pub condition: Option<Condition>,
     pub price: Option<Cents>,
-    /// The listed stock, and the file's.
-    pub quantity: Option<(u64, u64)>,
+    pub restock: Option<Restock>,
+    /// The row has become a draft, so the item goes off sale.
+    pub is_removal: bool,
     pub sku: Option<String>,
     pub title: Option<String>,
     pub description: Option<String>,
@@ -36,13 +66,15 @@ pub struct Update {
 impl Update {
     /// Whether a field other than the stock changes.
     pub fn has_edits(&self) -> bool {
-        *self != Update { row: self.row, id: self.id, quantity: self.quantity, ..Update::default() }
+        let Update { row, id, is_removal, .. } = *self;
+        *self != Update { row, id, restock: self.restock.clone(), is_removal, ..Update::default() }
     }
 }
 
 /// Leaves the offers that are to be registered.
 pub fn plan(
     offers: &mut Vec<Offer>,
+    drafts: &[Offer],
     listed: &[(ItemId, NewItem, ItemDetails)],
     options: &ImportOptions,
     findings: &mut Findings,
@@ -54,7 +86,7 @@ pub fn plan(
     let is_rewritten = |id, offer: &Offer| {
         listed.get(&id).is_some_and(|(_, details)| sku::change(&details.sku, &offer.details.sku).is_some())
     };
-    for (offer, found) in take(offers).into_iter().zip(matches) {
+    for (offer, found) in take(offers).into_iter().zip(matches.iter().copied()) {
         match (offer.id, found) {
             (Some(id), _) if found != Match::Listed(id) => {
                 let why = if listings.contains(&id) {
@@ -76,11 +108,7 @@ pub fn plan(
                     listed.get(&id).map(|(item, details)| compare(offer, id, item, details, findings)),
                 );
             }
-            (_, Match::Ambiguous(id) | Match::Repeated(id)) => {
-                let detail =
-                    format!("several rows or items are like {id}; give each its own SKU, or its item_id");
-                findings.report(offer.row, Field::Sku, detail);
-            }
+            (_, Match::Ambiguous(id) | Match::Repeated(id)) => report_ambiguous(&offer, id, findings),
             (_, Match::New | Match::Included(_))
                 if offer.item.name.is_empty() || !offer.gives(Field::Price) =>
             {
@@ -96,7 +124,26 @@ pub fn plan(
             _ => offers.push(offer),
         }
     }
+    // A draft may be a copy of a row that is on sale, so it gets only an item that no such row has.
+    matches.iter().filter_map(|found| found.id()).for_each(|id| _ = listings.keys.remove(&id));
+    for (draft, found) in drafts.iter().zip(listings.compare(drafts)) {
+        match found {
+            // Its own item is gone already.
+            _ if draft.id.is_some() && draft.id != found.id() => {}
+            Match::New | Match::Included(_) => {}
+            Match::Listed(id) | Match::Changed(id) => {
+                updates.push(Update { row: draft.row, id, is_removal: true, ..Update::default() });
+            }
+            Match::Ambiguous(id) | Match::Repeated(id) => report_ambiguous(draft, id, findings),
+            Match::Rewritten(id) => listings.fragile_skus.report(draft, id, findings),
+        }
+    }
     updates
+}
+
+fn report_ambiguous(offer: &Offer, id: ItemId, findings: &mut Findings) {
+    let detail = format!("several rows or items are like {id}; give each its own SKU, or its item_id");
+    findings.report(offer.row, Field::Sku, detail);
 }
 
 fn compare(
@@ -128,7 +175,7 @@ fn compare(
         }
         kept.tags
     };
-    let Offer { item: new, details: new_details, .. } = offer;
+    let Offer { item: new, details: new_details, exported, .. } = offer;
     let differs = |field, is_same: bool| given.contains(field) && !is_same;
     let title = differs(Field::Title, new_details.title == details.title);
     // What is derived follows its source, and otherwise keeps the seller's edits.
@@ -146,8 +193,9 @@ fn compare(
         keywords: (takes_keywords && folded(&new.keywords) != folded(&item.keywords)).then_some(new.keywords),
         condition: differs(Field::Condition, new.condition == item.condition).then_some(new.condition),
         price: differs(Field::Price, new.price == item.price).then_some(new.price),
-        quantity: differs(Field::Quantity, new.quantity == item.quantity)
-            .then_some((item.quantity, new.quantity)),
+        restock: Restock::new(id, item.quantity, new.quantity, exported)
+            .filter(|_| given.contains(Field::Quantity)),
+        is_removal: false,
         sku: sku.then_some(new_details.sku),
         title: title.then_some(new_details.title),
         description: description.then_some(new_details.description),

@@ -4,11 +4,13 @@ mod apply;
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
+use std::mem::take;
 use std::path::{Path, PathBuf};
 
-use agora_catalog::{Import, ImportOptions, Listings, LongNames, Offer, Update, typed};
+use agora_catalog::{EndingSales, Import, ImportOptions, Listings, LongNames, Offer, Update, typed};
+use agora_proto::Currency;
 use agora_proto::limits::UNITS_MAX;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
 use super::currency;
@@ -41,9 +43,16 @@ pub(super) struct ImportArguments {
     /// The stock of rows that give none, as in many shops' exports; asked for on a terminal
     #[arg(long, value_name = "N")]
     default_quantity: Option<u64>,
-    /// Give your items the file's prices, texts and stock, matched by item_id or SKU
+    /// The price of rows whose sale will end
+    #[arg(long, value_name = "PRICE")]
+    ending_sales: Option<EndingSales>,
+    /// Give your items the file's prices and texts, matched by item_id or SKU, and take its drafts off sale
     #[arg(long)]
     update: bool,
+    /// What --update does with a quantity that differs from the stock; asked for on a terminal. The output of
+    /// `items --csv` needs no choice: only your edits of its quantities apply
+    #[arg(long, value_name = "CHOICE", requires = "update")]
+    stock: Option<Stock>,
     /// Read a field from this column, as in price=Cost, or dismiss one with ignore=HEADER; repeatable
     #[arg(long, value_name = "FIELD=HEADER")]
     map: Vec<String>,
@@ -51,12 +60,32 @@ pub(super) struct ImportArguments {
     #[arg(long, value_name = "LABEL")]
     encoding: Option<String>,
     #[arg(skip)]
-    import: Box<Import>,
+    bytes: Vec<u8>,
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Stock {
+    /// Leave the stock as it is
+    Keep,
+    /// Replace it, even if units were sold since the file was written
+    Set,
 }
 
 impl ImportArguments {
-    pub fn checked(mut self) -> Result<Self, CliError> {
+    pub fn loaded(mut self) -> Result<Self, CliError> {
+        self.bytes = read(&self.file).map_err(|error| self.unreadable(&error.to_string()))?;
+        Ok(self)
+    }
+
+    fn unreadable(&self, why: &str) -> CliError {
+        CliError::Local(format!("can't import {}: {why}", self.file.display()))
+    }
+
+    fn checked(&mut self, shop: Option<Currency>) -> Result<Import, CliError> {
+        let bytes = take(&mut self.bytes);
         let mut options = ImportOptions {
+            shop,
+            ending_sales: self.ending_sales,
             long_names: if self.truncate { LongNames::Truncate } else { LongNames::Refuse },
             skip_invalid: self.skip_invalid,
             default_quantity: self.default_quantity,
@@ -66,9 +95,7 @@ impl ImportArguments {
             encoding: self.encoding.clone(),
             ..ImportOptions::default()
         };
-        let unreadable =
-            |why: String| CliError::Local(format!("can't import {}: {why}", self.file.display()));
-        let bytes = read(&self.file).map_err(|error| unreadable(error.to_string()))?;
+        let unreadable = |why: String| self.unreadable(&why);
         let mut import = Import::read(&bytes, &options).map_err(unreadable)?;
         if !import.is_usable()
             && import.needs_default_quantity()
@@ -79,8 +106,26 @@ impl ImportArguments {
             import = Import::read(&bytes, &options).map_err(unreadable)?;
         }
         require_usable(&mut import)?;
-        *self.import = import;
-        Ok(self)
+        Ok(import)
+    }
+
+    /// No stock is replaced without the seller's choice.
+    fn choose_stock(&self, updates: &[Update]) -> Result<Option<Stock>, CliError> {
+        let mut replaced = updates.iter().filter(|it| it.restock.as_ref().is_some_and(|it| it.key.is_none()));
+        let (None, Some(first)) = (self.stock, replaced.next()) else { return Ok(self.stock) };
+        let (count, row) = (1 + replaced.count(), first.row);
+        let why = format!(
+            "quantities that differ from the stock: {count}, the first in row {row}. The file is not a recent export, \
+             so it may count units that were sold since"
+        );
+        if !self.can_ask() {
+            return Err(self.unreadable(&format!("{why}. Use --stock keep, or --stock set")));
+        }
+        note(&format!("Found {why}. Keep the stock, or set it to the file's?"));
+        let parse =
+            |answer: &str| Stock::from_str(answer.trim(), true).map_err(|_| "Enter keep or set.".to_owned());
+        let answer = until_valid(None, "stock (keep or set)", ask_line, |answer| parse(answer).map(drop))?;
+        parse(&answer).map(Some).map_err(CliError::Local)
     }
 
     /// A script may inherit the keyboard, so one that captures the output is refused instead of left waiting.
@@ -91,44 +136,47 @@ impl ImportArguments {
             && io::stderr().is_terminal()
     }
 
-    pub async fn run(self, client: &SellerClient) -> Result<Output, CliError> {
-        let mut import = *self.import;
-        let (listed, currency) = match self.dry_run && !self.update {
-            true if import.names_currency() => (Vec::new(), currency::ask(client).await),
-            true => (Vec::new(), None),
+    pub async fn run(mut self, client: &SellerClient) -> Result<Output, CliError> {
+        let (listed, shop) = match self.dry_run && !self.update {
+            true => (Vec::new(), currency::ask(client).await),
             false => (listed(client, Paging::default()).await?, Some(client.currency())),
         };
-        import.check_currency(currency);
-        // Comparing prices in another currency would only add misleading problems.
-        require_usable(&mut import)?;
+        let mut import = self.checked(shop)?;
         let mut before = Listings::default();
         listed.iter().for_each(|(id, item, details)| before.insert(*id, item, details));
-        let (updates, skipped) = if self.update {
-            let changes = |update: &Update| update.has_edits() || update.quantity.is_some();
-            let (updates, unchanged): (Vec<_>, _) =
-                import.take_updates(&listed).into_iter().partition(changes);
-            (updates, unchanged.len())
-        } else {
-            (Vec::new(), import.skip_listed(&before))
+        let (mut updates, mut skipped) = match self.update {
+            true => (import.take_updates(&listed), 0),
+            false => (Vec::new(), import.skip_listed(&before)),
         };
         drop(listed);
         require_usable(&mut import)?;
+        if self.choose_stock(&updates)? == Some(Stock::Keep) {
+            updates.iter_mut().for_each(|update| update.restock = None);
+        }
 
         let mut report = Report { lines: Vec::new(), json: json!({}) };
+        if !self.dry_run {
+            apply::update(client, &mut updates).await?;
+        }
+        let (removed, kept): (Vec<_>, Vec<_>) = updates.iter().partition(|update| update.is_removal);
+        let updated = kept.iter().filter(|update| update.has_edits() || update.restock.is_some()).count();
+        skipped += kept.len() - updated;
         if self.dry_run {
             report.checked(&import);
         } else {
-            apply::update(client, &updates).await?;
-            let ids = apply::register(client, &import.offers).await?;
-            report.imported(&ids, &before, skipped);
+            report.imported(&apply::register(client, &import.offers).await?, &before, skipped);
         }
         if self.update {
-            let verb = if self.dry_run { "to update" } else { "updated" };
-            report.lines.push(format!("Items {verb}: {}. Unchanged: {skipped}.", updates.len()));
-            report.json["updated"] = updates.len().into();
+            let (verb, off) = if self.dry_run { ("to update", "To take") } else { ("updated", "Taken") };
+            let removed = Vec::from_iter(removed.iter().map(|update| update.id.to_string()));
+            report.lines.push(format!("Items {verb}: {updated}. Unchanged: {skipped}."));
+            report
+                .lines
+                .extend((!removed.is_empty()).then(|| format!("{off} off sale: {}.", removed.join(", "))));
+            (report.json["updated"], report.json["removed"]) = (updated.into(), removed.into());
         } else if skipped > 0 {
             report.lines.push(format!(
-                "Already listed, and left unchanged: {skipped}. --update changes their stock."
+                "Already listed, and left unchanged: {skipped}. --update can change their stock."
             ));
         }
         Ok(report.finish(import))

@@ -184,8 +184,12 @@ async fn a_search_of_own_items_reads_past_empty_pages() {
 #[tokio::test]
 async fn a_typed_price_in_another_currency_is_not_sent() {
     for command in [&["price", "3-17"][..], &["edit", "3-17", "-p"], &["sell", "Lamp", "-c", "3", "-p"]] {
-        for (price, shop, is_sent) in [("47 BGN", "EUR", false), ("47 €", "EUR", true), ("47 €", "USD", true)]
-        {
+        for (price, shop, is_sent) in [
+            ("47 BGN", "EUR", false),
+            ("47 €", "EUR", true),
+            ("47 BGN", "USD", false),
+            ("47.000", "KWD", true),
+        ] {
             let mut answer = item();
             answer["categories"] = json!([]);
             let server = Server::playing([Step::ok(&answer.to_string()).in_currency(shop)]).await;
@@ -193,10 +197,19 @@ async fn a_typed_price_in_another_currency_is_not_sent() {
             assert_eq!(server.seen().iter().any(|seen| seen.body.contains("47.00")), is_sent, "{price}");
             assert!(
                 is_sent
-                    || code(&output) == 2 && stderr(&output).contains("in BGN, but this shop sells in EUR")
+                    || code(&output) == 2
+                        && stderr(&output).contains(&format!("in BGN, but this shop sells in {shop}"))
             );
         }
     }
+}
+
+#[tokio::test]
+async fn half_a_yen_is_not_sent() {
+    let server = Server::playing([Step::ok(r#"{"categories":[]}"#).in_currency("JPY")]).await;
+    let output = Home::new().run("seller", &server.url(), &["price", "3-17", "2980.5"]).await;
+    assert!(code(&output) == 2 && stderr(&output).contains("JPY has no fractions"), "{}", stderr(&output));
+    assert!(server.seen().iter().all(|seen| seen.method == "GET"));
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use agora_admin::out;
 use agora_backup::{Archive, Audit, Books, Format, Table};
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 
 use crate::cli::target::SourceArgs;
@@ -51,22 +51,12 @@ pub struct ExportArgs {
     /// The output format.
     #[arg(long, default_value = "csv")]
     format: Format,
-    /// With `--format csv`, give item ids a leading apostrophe, so that a spreadsheet does not turn 3-17 into a date.
-    #[arg(long)]
-    escape_ids: bool,
     #[command(flatten)]
     source: SourceArgs,
 }
 
 pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
-    let ExportArgs { table, format, escape_ids, source } = args;
-    let format = match format {
-        Format::Csv if escape_ids => Format::CsvWithEscapedIds,
-        _ if escape_ids => {
-            bail!("--escape-ids needs --format csv: the other formats leave all text unchanged")
-        }
-        format => format,
-    };
+    let ExportArgs { table, format, source } = args;
     // Progress would overwrite the rows.
     let doing = (!io::stdout().is_terminal()).then_some("exporting");
     let export = move |archive: &mut Archive| {

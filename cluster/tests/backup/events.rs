@@ -6,7 +6,6 @@ use agora_clients::model::{EventKind, EventStart, ItemDetails, Page};
 use agora_clients::{BuyerClient, SellerClient};
 
 use super::*;
-use crate::common::refused;
 use crate::market::{card, lamp, log_in, sign_up};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,12 +58,10 @@ async fn a_cursor_outlives_a_restore_unless_it_is_from_after_the_backup() {
     assert_eq!(skus().await, 2);
     seller.remove_item(item).await.unwrap();
     assert_eq!(skus().await, 2);
-    let csv = done(&["export", "purchases", "--escape-ids"], data);
+    let csv = done(&["export", "purchases"], data);
     assert!(csv.contains(",restocked,sku,title,image_url\n"), "{csv}");
     let count = |text: &str| csv.matches(text).count();
     assert_eq!([count(&format!(",\"'{item}\",")), count(",\"C-44\",\"Coat, 44\",\"\"\n")], [2, 2], "{csv}");
-    assert!(done(&["export", "purchases"], data).contains(&format!(",\"{item}\",")));
-    assert!(
-        refused(&["export", "items", "--escape-ids", "--format", "jsonl"], data).contains("--format csv")
-    );
+    let raw = done(&["export", "purchases", "--format", "raw-csv"], data);
+    assert!(csv.starts_with('\u{feff}') && raw.contains(&format!(",\"{item}\",")));
 }

@@ -1,6 +1,8 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
-use agora_catalog::{self as catalog, Condition, Import, ItemDetails, Listings, LongNames, Offer};
+use agora_catalog::{
+    self as catalog, Condition, EndingSales, Import, ItemDetails, Listings, LongNames, Offer,
+};
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
 use agora_proto::limits::{PAGE_ITEMS_MAX, UNITS_MAX};
@@ -34,6 +36,8 @@ struct ImportOptions {
     default_quantity: Option<u64>,
     #[serde(deserialize_with = "string")]
     encoding: Option<String>,
+    #[serde(deserialize_with = "ending_sales")]
+    ending_sales: Option<EndingSales>,
     map: Vec<String>,
 }
 
@@ -45,6 +49,7 @@ impl From<ImportOptions> for catalog::ImportOptions {
             ignore_currency: query.ignore_currency,
             default_quantity: query.default_quantity,
             encoding: query.encoding,
+            ending_sales: query.ending_sales,
             map: query.map,
             details_mebibytes: DETAILS_MEBIBYTES,
             ..Self::default()
@@ -54,6 +59,14 @@ impl From<ImportOptions> for catalog::ImportOptions {
 
 fn quantity<'de, D: Deserializer<'de>>(field: D) -> Result<Option<u64>, D::Error> {
     number::<_, _, 0, { UNITS_MAX as u32 }>(field).map(Some)
+}
+
+fn ending_sales<'de, D: Deserializer<'de>>(field: D) -> Result<Option<EndingSales>, D::Error> {
+    single(field, "regular or sale", |text| match text {
+        "regular" => Some(Some(EndingSales::Regular)),
+        "sale" => Some(Some(EndingSales::Sale)),
+        _ => None,
+    })
 }
 
 fn boolean<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {
@@ -103,6 +116,7 @@ pub struct ImportProblem {
             description = "Take the amounts as they are, even if the file names another currency than the shop's"),
         ("default_quantity" = Option<u64>, Query, description = "The stock of rows that give none",
             minimum = 0, maximum = 1_000_000_000),
+        ("ending_sales" = Option<String>, Query, description = "`regular` or `sale`: the price of a row whose sale will end"),
         ("encoding" = Option<String>, Query, description = "A label such as `windows-1250`, instead of detection"),
         ("map" = Option<Vec<String>>, Query, description = "`FIELD=HEADER`: read a field from this column. \
             `ignore=HEADER`: dismiss a column that may state a price, a discount, a currency or a status"),
@@ -127,12 +141,11 @@ pub async fn plan_import(
     // A rejected upload is drained, so that its sender sees the response instead of a reset.
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
     let ((caller, permit), file, options) = (admitted?, file?, query.parse::<ImportOptions>()?.into());
-    let currency = context.shop.currency;
+    let options = catalog::ImportOptions { shop: Some(context.shop.currency), ..options };
     let listed = listed(&context.extend_deadline(), caller.user.id).await?;
     let planning = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let mut import = Import::read(&file, &options).map_err(Problem::malformed)?;
-        import.check_currency(Some(currency));
+        let import = Import::read(&file, &options).map_err(Problem::malformed)?;
         Ok(Json(ImportPlan::new(import, &listed)).into_response())
     });
     planning.await.map_err(|_| Problem::internal())?

@@ -88,3 +88,16 @@ async fn a_shop_export_is_planned_imported_and_then_skipped() {
     let again = plan(query).await.ok(200);
     assert_eq!((&again["pending"], &again["skipped"]), (&json!([]), &json!(2)));
 }
+
+#[tokio::test]
+async fn a_sale_that_will_end_is_planned_only_by_choice() {
+    let seller = User::seller(&shared()).await;
+    let file = "Title,Price,Sale price,Sale ends,Qty\nMug,9,7,2999-01-01,1".to_owned();
+    let plan =
+        |query: &str| seller.api.call("POST", &format!("/import-plan?{query}")).body(file.clone()).send();
+    assert_eq!(plan("").await.ok(200)["problems"][0]["column"], "sale_ends");
+    plan("ending_sales=yes").await.at_fault("ending_sales");
+    for (query, price) in [("ending_sales=regular", "9.00"), ("ending_sales=sale", "7.00")] {
+        assert_eq!(plan(query).await.ok(200)["pending"][0]["item"]["price"], price);
+    }
+}

@@ -43,7 +43,8 @@ fn what_limits_a_sale_is_read_and_never_dismissed() {
         let file = format!("Title,Price,Sale Price,{title},Qty\nA,9.50,7.50,{off},3\nB,9.50,7.50,{on},3");
         let map = format!("{field}={title}");
         assert_eq!(advised(&file), [map.as_str()]);
-        assert_eq!(sold(&file, &[&map]), ["A||9.50|3", "B||7.50|3"], "{title}");
+        let import = valid(&file, &at_sale_prices(mapped(&[&map])));
+        assert_eq!(summary(&import), ["A||9.50|3", "B||7.50|3"], "{title}");
     }
 }
 

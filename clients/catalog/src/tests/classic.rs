@@ -110,9 +110,10 @@ fn currencies_do_not_mix() {
     assert_eq!(problem_cells(&sheet("Price (EUR)", "5 €", "$5"), LongNames::Refuse), ["3 price"]);
     assert_eq!(
         read(sheet("Price (EUR)", "5", "6")).notes(),
-        ["Prices in EUR are read as dollars, not converted."]
+        ["Prices are in EUR. The shop's currency could not be checked."]
     );
-    let dollars = read(sheet("price", "$5", "6 usd"));
+    let in_dollars = ImportOptions { shop: Some(Default::default()), ..ImportOptions::default() };
+    let dollars = super::valid(sheet("price", "$5", "6 usd"), &in_dollars);
     assert_eq!((dollars.problem_count(), dollars.notes().len()), (0, 0));
 }
 

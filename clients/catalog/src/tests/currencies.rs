@@ -5,12 +5,12 @@ use agora_proto::Currency;
 use super::*;
 
 fn in_shop(shop: &str, file: &str, options: &ImportOptions) -> Import {
-    let mut import = valid(file, options);
-    import.check_currency(Some(Currency::from_code(shop).unwrap()));
-    import
+    let shop = Some(Currency::from_code(shop).unwrap());
+    Import::read(file.as_bytes(), &ImportOptions { shop, ..options.clone() }).unwrap()
 }
 
 fn suits(shop: &str, file: &str) -> bool {
+    valid(file, &mapped(&[]));
     in_shop(shop, file, &options(|it| it.skip_invalid = true)).is_usable()
 }
 
@@ -26,6 +26,24 @@ fn another_currency_is_refused_with_the_setting_and_the_flag() {
     assert_noted(&forced, "Prices in JPY are read as USD, not converted.");
     let at_home = in_shop("JPY", file, &mapped(&[]));
     assert!(at_home.is_usable() && !at_home.notes().concat().contains("JPY"));
+}
+
+#[test]
+fn prices_have_the_decimals_of_the_shops_currency() {
+    let file = |price: &str| format!("Title;Price;Qty\nTea;{price};3");
+    for (shop, price, read) in
+        [("JPY", "2,980", "2980.00"), ("JPY", "￥2980", "2980.00"), ("KWD", "18.600", "18.60")]
+    {
+        assert_eq!(summary(&in_shop(shop, &file(price), &mapped(&[]))), [format!("Tea||{read}|3")]);
+    }
+    for (shop, price, why) in [
+        ("JPY", "2980.5", "JPY has no fractions"),
+        ("JPY", "$12.50", "this shop sells in JPY"),
+        ("KWD", "18.605", "kept in hundredths"),
+        ("USD", "¥2,980", "this shop sells in USD"),
+    ] {
+        assert!(problems(&mut in_shop(shop, &file(price), &mapped(&[]))).concat().contains(why), "{price}");
+    }
 }
 
 #[test]
@@ -103,7 +121,7 @@ fn a_word_in_a_header_is_no_currency() {
     ] {
         let import =
             valid(format!("Title,{title},Qty,CUP,SVC\nTea,5,3,B,x"), &mapped(&[&format!("price={title}")]));
-        assert!(!import.names_currency(), "{title}");
+        assert!(!import.notes().concat().contains("currency"), "{title}");
     }
 }
 

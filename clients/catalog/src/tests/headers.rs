@@ -89,7 +89,7 @@ fn magento_sells_at_its_special_price_while_that_lasts() {
         "sku=D;special_price=40",
     ]);
     let expected = ["Tote|A|24.00|5", "Tote|B|24.00|5", "Tote|C|32.00|5", "Tote|D|32.00|5"];
-    assert_eq!(summary(&valid(file, &mapped(&[]))), expected);
+    assert_eq!(summary(&valid(file, &at_sale_prices(mapped(&[])))), expected);
     assert_eq!(summary(&read("name,price,special_price,qty\nTote,32.00,24.00,5")), ["Tote||24.00|5"]);
 }
 
@@ -109,7 +109,7 @@ fn magentos_parents_store_views_and_disabled_products_are_no_items() {
     let import = valid(file, &mapped(&[]));
     assert_eq!(summary(&import), ["Tote|A|32.00|5", "Tote|D|32.00|5"]);
     for note in
-        ["store views left out: row 2.", "products left out: row 4.", "become items: rows 7, 8, 9, 10."]
+        ["store views left out: row 2.", "products left out: rows 4, 5.", "become items: rows 7, 8, 9, 10."]
     {
         assert_noted(&import, note);
     }

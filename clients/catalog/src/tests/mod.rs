@@ -8,7 +8,7 @@ mod sheets;
 mod shops;
 mod updates;
 
-use crate::{Import, ImportOptions, Offer};
+use crate::{EndingSales, Import, ImportOptions, Offer};
 
 const HEADER: &str = "name,category,keywords,condition,price,quantity";
 
@@ -20,6 +20,10 @@ fn options(change: impl FnOnce(&mut ImportOptions)) -> ImportOptions {
 
 fn mapped(map: &[&str]) -> ImportOptions {
     options(|it| it.map = map.iter().map(ToString::to_string).collect())
+}
+
+fn at_sale_prices(options: ImportOptions) -> ImportOptions {
+    ImportOptions { ending_sales: Some(EndingSales::Sale), ..options }
 }
 
 fn read(file: impl AsRef<[u8]>) -> Import {

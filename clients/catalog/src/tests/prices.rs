@@ -36,7 +36,8 @@ fn each_suspicious_header_is_refused_with_flags_that_work() {
         assert!(why.contains(advice), "{why}");
         for map in why.split("--map '").skip(1).filter_map(|rest| rest.split('\'').next()) {
             let price = if map.contains("price=") { "4.00" } else { "5.00" };
-            assert_eq!(sold(&file, &[map]), [format!("Mug||{price}|2")], "{map}");
+            let import = valid(&file, &at_sale_prices(mapped(&[map])));
+            assert_eq!(summary(&import), [format!("Mug||{price}|2")], "{map}");
         }
     }
 }
@@ -75,7 +76,7 @@ fn a_plain_list_sells_only_what_its_status_allows() {
 
 #[test]
 fn the_dates_of_a_sale_count_in_any_layout_and_format() {
-    let update = options(|it| it.update = true);
+    let update = at_sale_prices(options(|it| it.update = true));
     let plain = |ends: &str| format!("SKU,Regular price,Sale price,Date sale price ends\nC-1,80,40,{ends}");
     let shop = |ends: &str| {
         format!("Type,Published,SKU,Regular price,Sale price,Date sale price ends\nsimple,1,C-1,80,40,{ends}")
@@ -93,6 +94,18 @@ fn the_dates_of_a_sale_count_in_any_layout_and_format() {
     let file = "name,price,qty,sale_price,sale_starts\nA,9,1,7,2999-01-01\nB,9,1,7,2001-01-01\nC,9,1,,soon";
     assert_eq!(sold(file, &[]), ["A||9.00|1", "B||7.00|1", "C||9.00|1"]);
     assert_eq!(sold(file, &["sale_price="]), ["A||9.00|1", "B||9.00|1", "C||9.00|1"]);
+}
+
+#[test]
+fn a_sale_that_will_end_needs_a_choice() {
+    let file = "name,qty,price,sale_price,sale_ends\nA,1,9,7,2999-01-01\nB,1,9,7,\nC,1,9,,2999-01-01";
+    let why = refusal(file, &mapped(&[]));
+    assert!(why.starts_with("row 2, column sale_ends") && why.ends_with("--ending-sales regular or sale"));
+    assert_eq!(why.lines().count(), 1);
+    for (choice, first) in [(EndingSales::Regular, "A||9.00|1"), (EndingSales::Sale, "A||7.00|1")] {
+        let import = valid(file, &options(|it| it.ending_sales = Some(choice)));
+        assert_eq!(summary(&import), [first, "B||7.00|1", "C||9.00|1"]);
+    }
 }
 
 #[test]
@@ -118,7 +131,7 @@ fn a_currency_column_must_agree_with_itself_and_with_the_prices() {
     ] {
         assert_eq!(refusal(&file(one, two), &mapped(&[])), why);
     }
-    assert_noted(&valid(file("$5,CAD", "6,cad"), &mapped(&[])), "Prices in CAD are read as dollars");
+    assert_noted(&valid(file("$5,CAD", "6,cad"), &mapped(&[])), "Prices are in CAD.");
     assert!(refusal("name,qty,Price (zł),Sale price (EUR)\nA,1,9,2", &mapped(&[])).contains("EUR after PLN"));
 }
 
@@ -202,7 +215,7 @@ fn discounts_and_availability_stop_the_file_in_other_words_too() {
 fn a_year_that_may_be_in_either_century_is_refused() {
     let file = "product_online,name,qty,price,special_price,special_price_to_date\n1,A,1,32,24,12/31/99";
     assert!(refusal(file, &mapped(&[])).contains("an ambiguous date"));
-    assert_eq!(sold(&file.replace("/99", "/2099"), &[]), ["A||24.00|1"]);
+    assert_eq!(summary(&valid(file.replace("/99", "/2099"), &at_sale_prices(mapped(&[])))), ["A||24.00|1"]);
 }
 
 #[test]

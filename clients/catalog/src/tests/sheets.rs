@@ -13,6 +13,20 @@ fn different_skus_are_different_items() {
 }
 
 #[test]
+fn a_sku_is_on_one_row_unless_options_or_ids_tell_its_rows_apart() {
+    let file = |second| format!("Title,SKU,Size,item_id,Price,Qty\nMug,M,,7-1,5,2\n{second}");
+    for second in ["Mug,M,,,6,2", "Mug,M,,,5,2", "Cup,M,,,6,1", "Mug,M,,7-1,5,2"] {
+        let why = refusal(&file(second), &mapped(&[]));
+        assert!(why.starts_with("row 3, column sku") && why.contains("row 2"), "{why}");
+        let rest = Import::read(file(second).as_bytes(), &options(|it| it.skip_invalid = true)).unwrap();
+        assert_eq!(summary(&rest), ["Mug|M|5.00|2"]);
+    }
+    for second in ["Mug,M,XL,,6,2", "Mug,M,,7-2,6,2"] {
+        assert_eq!(sold(&file(second), &[]).len(), 2, "{second}");
+    }
+}
+
+#[test]
 fn rows_that_differ_only_in_an_ignored_column_are_named() {
     let file = format!("{HEADER},shelf,colour\nCamisole,1,,new,78,1,A,Navy\nCamisole,1,,new,78,2,A,Black");
     assert_noted(&read(&file), "Merged although an ignored column differs: row 3 into row 2 (colour).");

@@ -6,7 +6,7 @@ use rand::prelude::*;
 
 use super::shops::SHOPIFY;
 use super::*;
-use crate::{ItemDetails, Listings, NewItem, Update, write};
+use crate::{ItemDetails, Listings, NewItem, Restock, Update, write};
 
 type Listed = Vec<(ItemId, NewItem, ItemDetails)>;
 
@@ -29,12 +29,16 @@ fn rerun(file: &str, listed: &Listed) -> (usize, Import) {
 fn update(file: &str, listed: &Listed) -> (Vec<Update>, Import) {
     let mut import = valid(file, &options(|it| it.update = true));
     let mut updates = import.take_updates(listed);
-    updates.retain(|update| update.has_edits() || update.quantity.is_some());
+    updates.retain(|update| update.has_edits() || update.restock.is_some() || update.is_removal);
     (updates, import)
 }
 
 fn of(row: usize, id: &str) -> Update {
     Update { row, id: id.parse().unwrap(), ..Update::default() }
+}
+
+fn replacing(listed: u64, wanted: i64) -> Option<Restock> {
+    Some(Restock { listed, delta: wanted - listed.cast_signed(), key: None })
 }
 
 fn export(listed: &Listed) -> String {
@@ -57,7 +61,7 @@ fn details_on_one_side_only_do_not_double_an_item() {
     assert_eq!(rerun(&with_skus, &listed(&plain)).0, 2);
     assert_eq!(rerun(&plain, &listed(&with_skus)).0, 1);
     let (updates, rest) = update(&with_skus, &listed(&plain));
-    assert_eq!(updates, [Update { sku: Some("A1".into()), quantity: Some((3, 1)), ..of(2, "7-1") }]);
+    assert_eq!(updates, [Update { sku: Some("A1".into()), restock: replacing(3, 1), ..of(2, "7-1") }]);
     assert_eq!(summary(&rest), ["Camisole|A2|78.00|2"]);
 }
 
@@ -69,7 +73,7 @@ fn an_edited_shop_export_needs_update() {
     assert!(problems(&mut rerun(&edited, &listed).1)[0].contains("already listed as 7-1"));
     let (updates, rest) = update(&edited, &listed);
     let expected = [
-        Update { price: Some(Cents(8900)), quantity: Some((3, 5)), ..of(2, "7-1") },
+        Update { price: Some(Cents(8900)), restock: replacing(3, 5), ..of(2, "7-1") },
         Update { price: Some(Cents(500)), ..of(6, "7-4") },
     ];
     assert_eq!(updates, expected);
@@ -79,7 +83,10 @@ fn an_edited_shop_export_needs_update() {
 #[test]
 fn only_what_a_file_states_is_updated() {
     let listed = listed("Title,SKU,Description,Category,Price,Qty\nMug,M,Big,Cups,5,2\nJug,J,,Cups,9,4");
-    assert_eq!(update("sku,stock\nM,3\nJ,", &listed).0, [Update { quantity: Some((2, 3)), ..of(2, "7-1") }]);
+    assert_eq!(
+        update("sku,stock\nM,3\nJ,", &listed).0,
+        [Update { restock: replacing(2, 3), ..of(2, "7-1") }]
+    );
     assert_eq!(update("name,price\nJug,8", &listed).0, [Update { price: Some(Cents(800)), ..of(2, "7-2") }]);
     assert_eq!(
         update("item_id,name\n7-2,Pot", &listed).0,
@@ -112,7 +119,92 @@ fn an_update_does_not_guess() {
 #[test]
 fn an_export_has_only_the_details_in_use() {
     let csv = export(&listed(&format!("{HEADER},sku\nMug,7,,new,5,2,=A1")));
-    assert_eq!(csv, format!("{HEADER},item_id,sku\n\"Mug\",7,\"\",new,5.00,2,'7-1,\"'=A1\"\n"));
+    let (start, time) = csv.split_once(" at ").unwrap();
+    assert_eq!(
+        start,
+        format!("{HEADER},item_id,sku,exported_stock\n\"Mug\",7,\"\",new,5.00,2,'7-1,\"'=A1\",2")
+    );
+    assert!(humantime::parse_rfc3339(time.trim_end()).is_ok());
+}
+
+/// An export of three chairs, and the listing after all but `left` were sold.
+fn chairs(left: u64) -> (String, Listed) {
+    let mut listed = listed(&format!("{HEADER}\nChair,7,,new,40,3"));
+    let csv = export(&listed);
+    listed[0].1.quantity = left;
+    (csv, listed)
+}
+
+fn dated(csv: &str, time: &str) -> String {
+    format!("{} at {time}", csv.split_once(" at ").unwrap().0)
+}
+
+#[test]
+fn an_export_does_not_put_sold_units_on_sale_again() {
+    let (csv, sold_out) = chairs(0);
+    for csv in [dated(&csv, "2001-01-31T12:00:00Z"), csv] {
+        let updates = update(&csv.replace("40.00", "35"), &sold_out).0;
+        assert_eq!(updates, [Update { price: Some(Cents(3500)), ..of(2, "7-1") }]);
+    }
+}
+
+#[test]
+fn an_edited_quantity_is_a_difference_under_one_key_for_each_export() {
+    let (csv, listed) = chairs(1);
+    let restock = |csv: &str, quantity: &str| {
+        update(&csv.replace("40.00,3", &format!("40.00,{quantity}")), &listed).0.remove(0).restock.unwrap()
+    };
+    let (more, fewer) = (restock(&csv, "5"), restock(&csv, "1"));
+    assert_eq!((more.delta, fewer.delta), (2, -2));
+    assert!(more.key.is_some() && more.key == fewer.key);
+
+    let hours_ago = |hours: u64| {
+        let time = std::time::SystemTime::now() - std::time::Duration::from_secs(hours * 3600);
+        restock(&dated(&csv, &humantime::format_rfc3339(time).to_string()), "5")
+    };
+    assert!(hours_ago(22).key.is_some_and(|key| Some(key) != more.key));
+    // The marketplace may have forgotten the key of an earlier run.
+    assert_eq!(Some(hours_ago(24)), replacing(1, 5));
+    let why = refusal(&dated(&csv, "noon"), &options(|it| it.update = true));
+    assert!(why.starts_with("row 2, column exported_stock"), "{why}");
+}
+
+#[test]
+fn a_new_row_copied_from_an_export_gains_no_stock_in_a_second_run() {
+    let copy = chairs(3).0.replace("Chair", "Stool").replace("3,'7-1", "8,");
+    assert_eq!(update(&copy, &listed(&format!("{HEADER}\nStool,7,,new,40,8"))).0, []);
+}
+
+#[test]
+fn no_corruption_of_an_export_panics_in_an_update() {
+    let (mut random, (csv, listed)) = (StdRng::seed_from_u64(1), chairs(1));
+    for _ in 0..500 {
+        let mut bytes = csv.replace("40.00,3", "40.00,5").into_bytes();
+        bytes[csv.len() - random.random_range(1..32)] = *b"0199-:.Z \xc3".choose(&mut random).unwrap();
+        Import::read(&bytes, &options(|it| it.update = true)).unwrap().take_updates(&listed);
+    }
+}
+
+#[test]
+fn a_row_that_has_become_a_draft_takes_its_item_off_sale() {
+    let removal = |row, id| Update { is_removal: true, ..of(row, id) };
+    let (updates, rest) = update(&SHOPIFY.replace("active", "draft"), &listed(SHOPIFY));
+    assert_eq!(updates, [removal(2, "7-1"), removal(3, "7-2"), removal(4, "7-3"), removal(6, "7-4")]);
+    assert_eq!((rest.problem_count(), rest.offers.len()), (0, 0));
+
+    let listed = listed("Title,SKU,Price,Qty\nMug,M,5,2");
+    for file in [
+        "item_id,status\n7-1,draft",
+        "sku,price,qty,status\nM,,,draft",
+        "sku,product_online,product_type,configurable_variations\nM,1,simple,\nP,2,configurable,sku=M",
+    ] {
+        assert_eq!(update(file, &listed).0, [removal(2, "7-1")], "{file}");
+    }
+    // A copy of a row that is on sale, the draft of an item that is gone, and one that never was an item.
+    for file in ["sku,status\nM,draft\nM,active", "item_id,sku,status\n7-9,M,draft", "sku,status\nX,draft"] {
+        let (updates, rest) = update(file, &listed);
+        assert_eq!((updates.len(), rest.problem_count()), (0, 0), "{file}");
+    }
 }
 
 #[test]

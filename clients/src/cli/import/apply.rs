@@ -3,10 +3,11 @@
 //! Rerunning an import doubles no stock and needs no local state: it is planned against what the seller lists, and
 //! each registration has a key derived from its content, which covers calls that were still in flight. Such a
 //! key may also be on record from an import that has been undone since, so the outcome is checked in the listing.
+//! The listing can't show whether an export's edited quantity was applied, so that relies on its key alone.
 
 use std::collections::HashSet;
 
-use agora_catalog::{Offer, Update};
+use agora_catalog::{Offer, Restock, Update};
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 
@@ -48,15 +49,43 @@ pub async fn register(client: &SellerClient, offers: &[Offer]) -> Result<Vec<Ite
     Err(CliError::Local(format!("some items were imported and removed {ROUNDS_MAX} times in 24 hours")))
 }
 
-pub async fn update(client: &SellerClient, updates: &[Update]) -> Result<(), CliError> {
-    let edits = Vec::from_iter(updates.iter().filter(|update| update.has_edits()));
-    each(edits.into_iter().map(|update| edit(client, update.clone()))).await?;
-    // No derived keys here: in the listing, a replayed response would look like a unit that has just been sold.
-    let restocks = Vec::from_iter(updates.iter().filter_map(|it| Some((it.row, it.id, it.quantity?))));
-    let calls = restocks.into_iter().map(|(row, id, (from, to))| async move {
-        client.update_units(id, to.cast_signed() - from.cast_signed()).await.map_err(stopped_at(row))
+/// Clears each change of stock that an earlier run turns out to have made.
+pub async fn update(client: &SellerClient, updates: &mut [Update]) -> Result<(), CliError> {
+    let changes = |update: &&mut Update| update.is_removal || update.has_edits() || update.restock.is_some();
+    let calls = Vec::from_iter(updates.iter_mut().filter(changes)).into_iter().map(async |update| {
+        let (row, id) = (update.row, update.id);
+        if update.is_removal {
+            return client.remove_item(id).await.map_err(stopped_at(row));
+        }
+        // The price goes first, so that no new unit sells at the old one.
+        if update.has_edits() {
+            edit(client, update.clone()).await?;
+        }
+        if let Some(change) = &update.restock
+            && restock(client, id, change).await.map_err(stopped_at(row))? == change.listed
+            && change.key.is_some()
+        {
+            update.restock = None;
+        }
+        Ok(())
     });
     each(calls).await.map(drop)
+}
+
+/// Returns the stock that the change left, in this run or in the earlier one whose response is replayed.
+async fn restock(client: &SellerClient, id: ItemId, change: &Restock) -> Result<u64, Error> {
+    // A replacement is planned against the stock, so a rerun finds nothing to do, and needs no key.
+    let Some(key) = &change.key else { return Ok(client.update_units(id, change.delta).await?.quantity) };
+    match client.with_key(key).update_units(id, change.delta).await {
+        Err(error) if error.code() == Some("insufficient_stock") => {}
+        outcome => return Ok(outcome?.quantity),
+    }
+    // Some of the units to take away were sold, so the rest goes.
+    if change.listed == 0 {
+        return Ok(0);
+    }
+    let rest = change.delta.max(-change.listed.cast_signed());
+    Ok(client.with_key(format!("{key}.rest")).update_units(id, rest).await?.quantity)
 }
 
 async fn edit(client: &SellerClient, update: Update) -> Result<(), CliError> {
@@ -100,6 +129,10 @@ fn stopped_at(row: usize) -> impl FnOnce(Error) -> CliError {
     move |error| match &error {
         Error::Refused { code, .. } if code.as_str() == "invalid_field" => CliError::Local(format!(
             "the import stopped at row {row}: {error}. Correct the row and run it again; no stock is doubled"
+        )),
+        Error::Refused { code, .. } if code.as_str() == "idempotency_key_reused" => CliError::Local(format!(
+            "the import stopped at row {row}: this export was already used for another change of that item's stock. \
+             Export your items again, and edit the new file"
         )),
         _ => CliError::Unfinished(error),
     }

@@ -1,6 +1,6 @@
 //! `seller sell` and `edit`.
 
-use agora_catalog::typed::{self, SignedPrice};
+use agora_catalog::typed::{self, Amount};
 use clap::{ArgGroup, Args};
 
 use crate::cli::failure::CliError;
@@ -23,8 +23,8 @@ pub(in crate::cli) struct SellArguments {
     #[arg(long, default_value = "new", ignore_case = true)]
     condition: Condition,
     /// The unit price, in the shop's currency, as in 12.34
-    #[arg(long, short, value_name = "AMOUNT", value_parser = SignedPrice::parse)]
-    price: SignedPrice,
+    #[arg(long, short, value_name = "AMOUNT", value_parser = Amount::parse)]
+    price: Amount,
     /// How many units
     #[arg(long, short, value_name = "N", default_value_t = 1)]
     quantity: u64,
@@ -50,8 +50,8 @@ pub(in crate::cli) struct EditArguments {
     #[arg(long, ignore_case = true)]
     condition: Option<Condition>,
     /// The new unit price
-    #[arg(long, short, value_name = "AMOUNT", value_parser = SignedPrice::parse)]
-    price: Option<SignedPrice>,
+    #[arg(long, short, value_name = "AMOUNT", value_parser = Amount::parse)]
+    price: Option<Amount>,
     /// The new name of the item's category
     #[arg(long, value_name = "NAME")]
     category_name: Option<String>,
@@ -104,7 +104,7 @@ pub(super) async fn sell(client: &SellerClient, arguments: SellArguments) -> Res
     let SellArguments { name, category, keywords, condition, price, quantity, category_name, details } =
         arguments;
     let (keywords, details) = (typed::keywords(&keywords), details.into_details(category_name));
-    let price = currency::amount(client, price).await?;
+    let price = currency::amount(client, &price).await?;
     let item = NewItem { name, category: category.unwrap_or_default(), keywords, condition, price, quantity };
     let registered = match category {
         Some(_) => client.register_detailed_item(&item, &details).await?,
@@ -123,7 +123,7 @@ pub(super) async fn edit(
     arguments: EditArguments,
 ) -> Result<Output, CliError> {
     let EditArguments { name, keywords, condition, price, category_name, details } = arguments;
-    let price = if let Some(price) = price { Some(currency::amount(client, price).await?) } else { None };
+    let price = if let Some(price) = price { Some(currency::amount(client, &price).await?) } else { None };
     let edit = ItemEdit { name, keywords: keywords.as_deref().map(typed::keywords), condition, price };
     let edited = client.edit_detailed_item(item, &edit, &details.into_edit(category_name)).await?;
     items::item(&edited, client.currency())

@@ -5,7 +5,7 @@ mod events;
 mod listing;
 mod sales;
 
-use agora_catalog::typed::SignedPrice;
+use agora_catalog::typed::Amount;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -102,8 +102,8 @@ pub(super) enum SellerCommand {
         /// The item's id, as in 3-17
         item_id: ItemId,
         /// In the shop's currency, as in 12.34
-        #[arg(value_parser = SignedPrice::parse)]
-        price: SignedPrice,
+        #[arg(value_parser = Amount::parse)]
+        price: Amount,
     },
     /// Add units, or take units away
     Units {
@@ -174,7 +174,7 @@ impl Program for Seller {
 
     fn prepare(command: SellerCommand) -> Result<SellerCommand, CliError> {
         match command {
-            SellerCommand::Import(import) => import.checked().map(SellerCommand::Import),
+            SellerCommand::Import(import) => import.loaded().map(SellerCommand::Import),
             command => Ok(command),
         }
     }
@@ -213,7 +213,7 @@ impl Program for Seller {
             SellerCommand::Edit { item_id, edit } => listing::edit(client, item_id, edit).await,
             SellerCommand::Price { item_id, price } => {
                 let edit =
-                    ItemEdit { price: Some(currency::amount(client, price).await?), ..ItemEdit::default() };
+                    ItemEdit { price: Some(currency::amount(client, &price).await?), ..ItemEdit::default() };
                 let edited = client.edit_detailed_item(item_id, &edit, &DetailsEdit::default()).await?;
                 items::item(&edited, client.currency())
             }

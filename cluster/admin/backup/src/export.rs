@@ -38,15 +38,12 @@ pub enum Table {
 /// An output format.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Format {
-    /// CSV with a header. Text that a spreadsheet could evaluate gets a leading apostrophe.
+    /// CSV for spreadsheets. Text that looks like a formula, a number or a date gets a leading apostrophe.
     Csv,
     /// CSV with all text unchanged, for databases. Not safe to open in a spreadsheet.
     RawCsv,
     /// One JSON object a line, with all text unchanged.
     Jsonl,
-    /// As [`Format::Csv`], and item ids get an apostrophe too.
-    #[value(skip)]
-    CsvWithEscapedIds,
 }
 
 /// Writes one table of an archive to `out`. Blocks.
@@ -224,8 +221,10 @@ fn write<const N: usize>(
             serde_json::Serializer::new(&mut *out).collect_map(columns.iter().zip(row))?;
             writeln!(out)
         }),
-        Format::Csv | Format::CsvWithEscapedIds | Format::RawCsv => {
-            writeln!(out, "{}", columns.join(","))?;
+        Format::Csv | Format::RawCsv => {
+            // Without a byte order mark, Excel assumes a legacy encoding.
+            let mark = if matches!(format, Format::Csv) { "\u{feff}" } else { "" };
+            writeln!(out, "{mark}{}", columns.join(","))?;
             rows.try_for_each(|row| {
                 let cells = columns.iter().zip(row).map(|(column, value)| cell(column, value, format));
                 writeln!(out, "{}", cells.collect::<Vec<_>>().join(","))
@@ -244,9 +243,7 @@ fn cell(column: &str, value: Value, format: Format) -> String {
         other => other.to_string(),
     };
     let text = match format {
-        // A spreadsheet would turn `3-17` into a date.
-        Format::CsvWithEscapedIds if column == "item_id" => format!("'{text}"),
-        Format::Csv | Format::CsvWithEscapedIds => agora_proto::spreadsheet::escape(&text),
+        Format::Csv => agora_proto::spreadsheet::escape(&text),
         Format::RawCsv | Format::Jsonl => text,
     };
     format!("\"{}\"", text.replace('"', "\"\""))
@@ -269,6 +266,9 @@ mod tests {
             ("'=1", "''=1"),
             ("a;=1", "a;'=1"),
             ("007", "'007"),
+            ("3-17", "'3-17"),
+            ("1/2", "'1/2"),
+            ("3-pack", "3-pack"),
             ("a\",=1", "a\"\",=1"),
             ("Ἀγορά", "Ἀγορά"),
         ] {
@@ -277,7 +277,8 @@ mod tests {
                 write(&["name", "n"], [[text.into(), 7.into()]].into_iter(), format, &mut out).unwrap();
                 String::from_utf8(out).unwrap()
             });
-            assert_eq!(csv, format!("name,n\n\"{cell}\",7\n"));
+            assert_eq!(csv, format!("\u{feff}name,n\n\"{cell}\",7\n"));
+            assert!(raw.starts_with("name"));
             assert_eq!(&csv::Reader::from_reader(raw.as_bytes()).records().next().unwrap().unwrap()[0], text);
             assert_eq!(json, format!("{{\"name\":{},\"n\":7}}\n", Value::from(text)));
         }
