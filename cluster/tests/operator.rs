@@ -102,14 +102,16 @@ async fn a_disabled_account_is_locked_out_until_it_is_enabled() {
     let _launcher = Launcher::up(&write(&file, home.path()));
     until_version(&file, agora_machine::CLUSTER_VERSION);
     let seller: agora_clients::SellerClient = sign_up(&file.seller, "bert").await;
-    seller.register_item(&lamp("Lamp", 1)).await.unwrap();
+    let item = seller.register_item(&lamp("Lamp", 1)).await.unwrap().item_id;
+    let buyer: agora_clients::BuyerClient = sign_up(&file.buyer, "ada").await;
     assert!(refused(&["disable-account", "buyer", "bert"], &file.data).contains("no open account"));
-    done(&["disable-account", "seller", "Bert", "--remove-items"], &file.data);
+    done(&["disable-account", "seller", "Bert"], &file.data);
+    assert_eq!(buyer.item(item).await.unwrap_err().code(), Some("item_not_found"));
     assert_eq!(seller.rating().await.unwrap_err().code(), Some("invalid_session"));
     assert!(seller.login("bert", PASSWORD).await.unwrap_err().to_string().contains("disabled"));
     done(&["enable-account", "seller", "bert"], &file.data);
     seller.login_with_jwt("bert", PASSWORD).await.unwrap();
-    assert_eq!(seller.items(&Default::default()).await.unwrap().items, []);
+    assert_eq!(buyer.item(item).await.unwrap().quantity, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use agora_db_client::{CallError, Database, Options, ShopView};
@@ -45,6 +46,14 @@ const IMPORTS_IN_FLIGHT: usize = 2;
 const PAYMENT_TIMEOUTS: PaymentTimeouts =
     PaymentTimeouts { connect: Duration::from_secs(1), request: Duration::from_secs(2) };
 
+/// How the cluster file's currency last compared with the shop's.
+#[derive(Default)]
+pub struct Agreement {
+    pub holds: AtomicBool,
+    /// The shop has items in this currency.
+    pub is_final: AtomicBool,
+}
+
 /// State shared by all requests. None of it needs to survive a restart.
 pub struct App {
     pub role: Role,
@@ -79,6 +88,7 @@ pub struct App {
     pub purchases: TaskTracker,
     pub access_log: bool,
     pub shop: Shop,
+    pub currency: Agreement,
     pub(crate) origins: Origins,
 }
 
@@ -129,6 +139,7 @@ impl App {
             purchases: TaskTracker::new(),
             access_log: cluster.http.access_log,
             shop: cluster.shop,
+            currency: Agreement::default(),
         }))
     }
 }

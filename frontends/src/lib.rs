@@ -11,6 +11,7 @@ use agora_proto::common::Role;
 mod app;
 mod auth;
 mod bank;
+mod currency;
 mod databases;
 mod feed;
 mod idempotency;
@@ -23,6 +24,7 @@ mod rest;
 mod server;
 mod single_flight;
 mod tcp;
+mod votes;
 mod web;
 mod withdrawals;
 

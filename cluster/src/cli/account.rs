@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use agora_admin::out;
-use agora_db_client::{Customer, Product, reset_password, rotate_signing_key, set_disabled, signing_keys};
+use agora_db_client::{Customer, Database, Product, reset_password, rotate_signing_key, signing_keys};
 use agora_proto::credential::prepare_password;
 use agora_proto::limits::PASSWORD_CHARS;
 use agora_proto::v1::customer::{self, ResetPassword, SetDisabled, SigningKey};
 use agora_proto::v1::product::response::Body;
-use agora_proto::v1::product::{self, WithdrawItems};
+use agora_proto::v1::product::{self, SuspendSeller};
 use agora_proto::{common, parse_time};
 use agora_runtime::Role;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -36,31 +36,21 @@ pub struct AccountArgs {
     source: SourceArgs,
 }
 
-#[derive(Debug, Args)]
-pub struct DisableArgs {
-    #[command(flatten)]
-    account: AccountArgs,
-    /// Also take the seller's items off sale, for good.
-    #[arg(long)]
-    remove_items: bool,
-}
-
-pub async fn disable(DisableArgs { account, remove_items }: DisableArgs) -> anyhow::Result<ExitCode> {
-    ensure!(!remove_items || account.role == UserRole::Seller, "only sellers have items to remove");
-    let disabled = account.send(SetDisabled { disabled: true, ..account.enabling() }).await?;
-    out::line(&format!("Disabled {:?} (id {}).", disabled.username, disabled.user_id));
-    if remove_items {
-        withdraw(&account.source, disabled.user_id).await?;
-        out::line("Its items are off sale.");
-    } else if account.role == UserRole::Seller {
-        out::line("Its items stay on sale; --remove-items takes them off.");
+pub async fn set_disabled(account: AccountArgs, disabled: bool) -> anyhow::Result<ExitCode> {
+    let (file, timeout) = (account.source.cluster_file().await?, account.source.timeout);
+    let change = SetDisabled { role: account.role(), username: account.username, disabled };
+    let (database, key) = (connect::<Customer>(&file, Role::Customer)?, rand::random::<[u8; 16]>());
+    let found = agora_db_client::set_disabled(&database, change, &key, Instant::now() + timeout).await?;
+    let customer::Account { username, user_id, .. } = found.map_err(|refusal| anyhow!(refusal.detail))?;
+    let (done, items) = if disabled { ("Disabled", "off sale") } else { ("Enabled", "on sale") };
+    out::line(&format!("{done} {username:?} (id {user_id})."));
+    if account.role == UserRole::Seller {
+        let first = SuspendSeller { seller_id: user_id, suspended: disabled, after: None };
+        suspend(&connect(&file, Role::Product)?, first, timeout)
+            .await
+            .with_context(|| format!("not all its items are {items} yet, so run this command again"))?;
+        out::line(&format!("Its items are {items}."));
     }
-    Ok(ExitCode::SUCCESS)
-}
-
-pub async fn enable(account: AccountArgs) -> anyhow::Result<ExitCode> {
-    let enabled = account.send(account.enabling()).await?;
-    out::line(&format!("Enabled {:?} (id {}).", enabled.username, enabled.user_id));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -93,25 +83,18 @@ impl AccountArgs {
     fn role(&self) -> i32 {
         i32::from(if self.role == UserRole::Buyer { common::Role::Buyer } else { common::Role::Seller })
     }
-
-    fn enabling(&self) -> SetDisabled {
-        SetDisabled { role: self.role(), username: self.username.clone(), disabled: false }
-    }
-
-    async fn send(&self, change: SetDisabled) -> anyhow::Result<customer::Account> {
-        let database = connect::<Customer>(&self.source.cluster_file().await?, Role::Customer)?;
-        let (key, deadline) = (rand::random::<[u8; 16]>(), Instant::now() + self.source.timeout);
-        set_disabled(&database, change, &key, deadline).await?.map_err(|refusal| anyhow!(refusal.detail))
-    }
 }
 
-async fn withdraw(source: &SourceArgs, seller_id: u64) -> anyhow::Result<()> {
-    let database = connect::<Product>(&source.cluster_file().await?, Role::Product)?;
-    let command = product::Command::from(product::command::Body::WithdrawItems(WithdrawItems { seller_id }));
+async fn suspend(
+    database: &Database<Product>,
+    mut batch: SuspendSeller,
+    timeout: Duration,
+) -> anyhow::Result<()> {
     loop {
-        match database.execute(&command, Instant::now() + source.timeout).await?.body {
-            Some(Body::Withdrawn(batch)) if batch.more => {}
-            Some(Body::Withdrawn(_)) => return Ok(()),
+        let command = product::command::Body::SuspendSeller(batch).into();
+        match database.execute(&command, Instant::now() + timeout).await?.body {
+            Some(Body::Suspension(done)) if done.next.is_some() => batch.after = done.next,
+            Some(Body::Suspension(_)) => return Ok(()),
             Some(Body::Refusal(refusal) | Body::UnknownCall(refusal)) => bail!("{}", refusal.detail),
             _ => bail!("unexpected response from the product database"),
         }

@@ -134,9 +134,9 @@ enum Command {
     /// It asks for the password, or takes it from AGORA_NEW_PASSWORD or from a line of standard input. A disabled
     /// account stays disabled until `enable-account`.
     ResetPassword(account::AccountArgs),
-    /// End an account's sessions and refuse its logins.
-    DisableAccount(account::DisableArgs),
-    /// Let a disabled account log in again.
+    /// End an account's sessions and refuse its logins. A seller's items go off sale.
+    DisableAccount(account::AccountArgs),
+    /// Let a disabled account log in again. A seller's items go back on sale.
     EnableAccount(account::AccountArgs),
     /// Sign new JWTs with a new key. Earlier keys keep verifying for a while.
     RotateJwtKey(account::RotateArgs),
@@ -334,8 +334,8 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Backup(args) => backup::backup(args).await,
         Command::Restore(args) => restore::restore(args).await,
         Command::ResetPassword(args) => account::reset(args).await,
-        Command::DisableAccount(args) => account::disable(args).await,
-        Command::EnableAccount(args) => account::enable(args).await,
+        Command::DisableAccount(args) => account::set_disabled(args, true).await,
+        Command::EnableAccount(args) => account::set_disabled(args, false).await,
         Command::RotateJwtKey(args) => account::rotate(args).await,
         Command::Audit(args) => books::audit(args).await,
         Command::Export(args) => books::export(args).await,

@@ -47,6 +47,9 @@ pub fn command_row(command: &command::Body) -> CommandRow<Dedup> {
             let buyer = it.reserve.as_ref().map_or(ANONYMOUS, |it| Buyer.owner(it.buyer_id));
             (QUOTES, Frontend, History, Runs, Inherent(buyer))
         }
+        AdoptCurrency(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
+        SuspendSeller(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
+        RetractFeedback(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
     };
     CommandRow { since, sender, reads, on_full_disk, dedup }
 }
@@ -71,6 +74,7 @@ pub fn query_row(query: &query::Body) -> QueryRow {
         SortedSearch(_) => (FIRST, Frontend, Memory),
         ListCategories(_) => (FIRST, Frontend, Memory),
         SearchItemsOfSeller(_) => (FIRST, Frontend, Memory),
+        GetCurrency(_) => (QUOTES, Frontend, Memory),
     };
     QueryRow { since, sender, reads }
 }

@@ -20,27 +20,35 @@ impl ProductDb {
                 return Err(Refusal::field("vote", "must be up or down"));
             }
         };
-        let seller = self.offered(key).ok_or_else(|| not_found(key))?.seller;
-        let previous = self.votes.get(&(key, buyer)).copied();
-        if previous.is_none() && self.votes.len() >= VOTES_MAX {
+        self.shown(key).ok_or_else(|| not_found(key))?;
+        if self.votes.len() >= VOTES_MAX && !self.votes.contains_key(&(key, buyer)) {
             return Err(validate::full("votes"));
         }
-        if previous != Some(vote) {
-            let recount = |up: &mut u64, down: &mut u64| {
-                if let Some(previous) = previous {
-                    let count = previous.count(up, down);
-                    *count = count.saturating_sub(1);
-                }
-                *vote.count(up, down) += 1;
-            };
-            self.votes.insert((key, buyer), vote);
-            self.items.update(&key, |item| {
-                recount(&mut item.thumbs_up, &mut item.thumbs_down);
-            });
-            self.update_rating(seller, |rating| recount(&mut rating.thumbs_up, &mut rating.thumbs_down));
-        }
-        let item = self.offered(key).ok_or_else(|| not_found(key))?;
+        self.set_vote(buyer, key, Some(vote));
+        let item = self.shown(key).ok_or_else(|| not_found(key))?;
         Ok(Body::Feedback(proto::Feedback { thumbs_up: item.thumbs_up, thumbs_down: item.thumbs_down }))
+    }
+
+    pub(crate) fn set_vote(&mut self, buyer: u64, key: ItemKey, vote: Option<Vote>) {
+        let previous = self.votes.get(&(key, buyer)).copied();
+        let Some(seller) = self.items.get(&key).map(|item| item.seller).filter(|_| previous != vote) else {
+            return;
+        };
+        let recount = |up: &mut u64, down: &mut u64| {
+            if let Some(previous) = previous {
+                let count = previous.count(up, down);
+                *count = count.saturating_sub(1);
+            }
+            if let Some(vote) = vote {
+                *vote.count(up, down) += 1;
+            }
+        };
+        match vote {
+            Some(vote) => _ = self.votes.insert((key, buyer), vote),
+            None => _ = self.votes.remove(&(key, buyer)),
+        }
+        self.items.update(&key, |item| recount(&mut item.thumbs_up, &mut item.thumbs_down));
+        self.update_rating(seller, |rating| recount(&mut rating.thumbs_up, &mut rating.thumbs_down));
     }
 
     pub(crate) fn update_rating(&mut self, seller: u64, change: impl FnOnce(&mut Rating)) {

@@ -48,7 +48,7 @@ impl ProductDb {
         self.duplicates.insert(key, &item, details.as_ref());
         self.details.set(key, details);
         self.by_seller.insert(item.seller, key);
-        self.items.insert(key, Item { created, ..item });
+        self.items.insert(key, Item { created, listing: self.listing_of(item.seller), ..item });
         self.move_units(key, Movement::List, command.quantity);
         Ok(registered(key, command.quantity, false))
     }
@@ -129,6 +129,31 @@ impl ProductDb {
             self.remove_item(seller, *key)?;
         }
         Ok(Body::Withdrawn(proto::Withdrawn { more: own.len() > SWEEP_MOST }))
+    }
+
+    pub(crate) fn suspend_seller(&mut self, command: &proto::SuspendSeller) -> Body {
+        let proto::SuspendSeller { seller_id: seller, suspended, after } = *command;
+        // Only the first batch decides, so the later of two overlapping runs wins for every item.
+        match (after, suspended) {
+            (None, true) => _ = self.suspended.insert(seller, ()),
+            (None, false) => _ = self.suspended.remove(&seller),
+            (Some(_), _) => {}
+        }
+        let listing = self.listing_of(seller);
+        let batch: Vec<_> =
+            self.by_seller.after(&self.items, seller, after.map(ItemKey::from)).take(SWEEP_MOST).collect();
+        for key in &batch {
+            self.items.update(key, |item| {
+                let was_searchable = item.is_searchable();
+                item.listing = listing;
+                self.search.update(*key, was_searchable, item, self.details.get(*key));
+            });
+        }
+        Body::Suspension(proto::Suspension { next: batch.get(SWEEP_MOST - 1).map(|last| (*last).into()) })
+    }
+
+    fn listing_of(&self, seller: u64) -> Listing {
+        if self.suspended.contains_key(&seller) { Listing::Suspended } else { Listing::Offered }
     }
 
     pub(crate) fn update_units(&mut self, seller: u64, key: ItemKey, delta: i64) -> Result<Body, Refusal> {

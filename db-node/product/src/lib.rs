@@ -4,7 +4,7 @@
 //!
 //! - `calls`: the table of commands and queries
 //! - `machine`: dispatch and deduplication; `request` and `validate`: decoding and field limits
-//! - `items`, `describe`, `feedback`, `stock`, `sweep`: commands; `listing`, `scan`: queries
+//! - `items`, `describe`, `currency`, `feedback`, `stock`, `sweep`: commands; `listing`, `scan`: queries
 //! - `search`, `duplicates`, `by_seller`: indexes
 //! - `state`, `details`, `categories`, `reservations`: the tables; `rows`: their contents
 //! - `load` and `audit`: recovery
@@ -12,7 +12,7 @@
 //! Invariants:
 //!
 //! - Units listed = on sale + reserved + sold.
-//! - An item is in the search index exactly while it is offered and in stock.
+//! - An item is in the search index exactly while it is shown to buyers and in stock.
 //! - Item numbers are never reused.
 //! - A committed reservation is kept until a frontend reports that its purchase has ended.
 //! - A purchase line is returned at most once.
@@ -23,6 +23,7 @@ pub mod bounds;
 mod by_seller;
 mod calls;
 mod categories;
+mod currency;
 mod describe;
 mod details;
 mod duplicates;

@@ -1,4 +1,4 @@
-//! Item queries: lookup, search and listing by seller. None returns removed items.
+//! Item queries: lookup, search and listing by seller. None returns removed or suspended items.
 
 use agora_machine::Order;
 use agora_proto::common::{ItemId, Refusal};
@@ -144,7 +144,7 @@ impl ProductDb {
 
     fn offered_rows<'a>(&'a self, keys: &'a [ItemKey]) -> impl Iterator<Item = (ItemKey, &'a Item)> {
         let rows = keys.iter().zip(self.items.get_many(keys));
-        rows.filter_map(|(key, row)| Some((*key, row.filter(|item| item.is_offered())?)))
+        rows.filter_map(|(key, row)| Some((*key, row.filter(|item| item.is_shown())?)))
     }
 }
 

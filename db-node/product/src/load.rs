@@ -31,6 +31,8 @@ pub fn load(records: impl Iterator<Item = Record>, history: &History) -> Result<
             table::DETAILS => db.details.load(&record)?,
             table::CATEGORY_NAMES => db.category_names.load(&record)?,
             table::RESERVED_DETAILS => db.reservations.load_details(&record)?,
+            table::CURRENCY => db.currency.load(&record)?,
+            table::SUSPENDED => db.suspended.load(&record)?,
             table if System::owns(table) => db.system.load(&record)?,
             _ => return Err(record.corrupt("its table is unknown or out of order")),
         }

@@ -105,6 +105,7 @@ impl StateMachine for ProductDb {
                 .chain(ratings)
                 .chain(self.reservations.held.records())
                 .chain(details)
+                .chain(self.currency.records().chain(self.suspended.records()))
                 .chain(self.system.records()),
         )
     }
@@ -220,6 +221,12 @@ impl ProductDb {
                 return self.edit_item(*item, edit).map(|body| self.edited(*item, body));
             }
             Request::Withdraw { seller } => self.withdraw_items(*seller),
+            Request::Suspend(suspend) => Ok(self.suspend_seller(suspend)),
+            Request::Retract { buyer, item } => {
+                self.set_vote(*buyer, *item, None);
+                Ok(Body::Done(Done {}))
+            }
+            Request::AdoptCurrency(code) => self.adopt_currency(code),
             Request::ClaimKey => Ok(Body::Done(Done {})),
             Request::Sweep => {
                 self.sweep(now);
@@ -259,6 +266,7 @@ impl ProductDb {
             query::Body::TextSearch(search) => self.search_text(search).map(page),
             query::Body::ListItemsOfSeller(list) => self.items_of_seller(&list).map(page),
             query::Body::GetSellerRating(get) => Ok(self.seller_rating(get.seller_id)),
+            query::Body::GetCurrency(_) => Ok(self.shop_currency()),
             query::Body::GetTotals(_) => Ok(Body::Totals(self.books().to_proto())),
             query::Body::ListSold(list) => self.list_sold(self.system.uptime(local_now), list.limit),
             query::Body::GetDescribedItems(get) => {

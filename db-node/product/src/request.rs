@@ -6,7 +6,7 @@ use agora_proto::common::{Idempotency, ItemId};
 use agora_proto::limits::COMMAND_BYTES;
 use agora_proto::v1::product::{
     ChangePrice, Command, EditDescribedItem, EditItem, GiveFeedback, Query, RegisterDescribedItem,
-    RegisterItem, Reserve, ReserveLine, UpdateUnits, command, query,
+    RegisterItem, Reserve, ReserveLine, SuspendSeller, UpdateUnits, command, query,
 };
 use bytes::Bytes;
 
@@ -35,6 +35,9 @@ pub enum Request {
     RegisterWithDetails(Box<RegisterDescribedItem>),
     EditWithDetails { item: ItemKey, edit: Box<EditItem>, changes: Box<EditDescribedItem> },
     Withdraw { seller: u64 },
+    Suspend(SuspendSeller),
+    Retract { buyer: u64, item: ItemKey },
+    AdoptCurrency(String),
     Return { line: LineKey, returned: Return },
     ClaimKey,
     Sweep,
@@ -85,6 +88,11 @@ fn request(body: command::Body) -> Result<Request, Malformed> {
         ),
         command::Body::EditItem(edit) => Request::Edit { item: some_item(edit.item)?, edit: edit.into() },
         command::Body::WithdrawItems(withdraw) => Request::Withdraw { seller: withdraw.seller_id },
+        command::Body::SuspendSeller(suspend) => Request::Suspend(suspend),
+        command::Body::RetractFeedback(it) => {
+            Request::Retract { buyer: it.buyer_id, item: some_item(it.item)? }
+        }
+        command::Body::AdoptCurrency(adopt) => Request::AdoptCurrency(adopt.code),
         command::Body::ClaimKey(_) => Request::ClaimKey,
         command::Body::Sweep(_) => Request::Sweep,
         command::Body::RegisterDescribedItem(register) => Request::RegisterWithDetails(register.into()),

@@ -166,7 +166,7 @@ mod tests {
         let codes = [5, 6].map(|max_version| {
             let report = Report { members: vec![0], max_version, dedup_budget_bytes: 1, ..Report::default() };
             db.apply(now, &report_command(report));
-            let reserved = db.reserve(now, PurchaseId([1; 16]), 1, &lines);
+            let reserved = db.reserve(now, PurchaseId([1; 16]), 1, &lines, None);
             let released = db.release_reservation(now, PurchaseId([2; 16]));
             [reserved, released].map(|outcome| outcome.err().map(|refusal| refusal.code()))
         });

@@ -36,6 +36,8 @@ pub mod table {
     pub const DETAILS: TableId = TableId(10);
     pub(crate) const CATEGORY_NAMES: TableId = TableId(11);
     pub(crate) const RESERVED_DETAILS: TableId = TableId(12);
+    pub(crate) const CURRENCY: TableId = TableId(13);
+    pub(crate) const SUSPENDED: TableId = TableId(14);
 }
 
 /// The product database.
@@ -55,6 +57,10 @@ pub struct ProductDb {
     pub(crate) category_names: CategoryNames,
     /// Sellers with a vote or a sale.
     pub(crate) sellers: Table<u64, Rating>,
+    /// Sellers whose items are hidden from buyers.
+    pub(crate) suspended: Table<u64, ()>,
+    /// At most one row, with an ISO 4217 code.
+    pub(crate) currency: Table<(), String>,
     /// By item and buyer.
     pub(crate) votes: Table<(ItemKey, u64), Vote>,
     pub(crate) reservations: Reservations,
@@ -91,6 +97,8 @@ impl ProductDb {
             details: DetailsTable::new(table::DETAILS),
             category_names: CategoryNames::new(table::CATEGORY_NAMES),
             sellers: Table::new(table::SELLERS),
+            suspended: Table::new(table::SUSPENDED),
+            currency: Table::new(table::CURRENCY),
             votes: Table::new(table::VOTES),
             reservations: Reservations::new(table::RESERVATIONS, table::RESERVED_DETAILS, history),
             returns: HistoryTable::new(table::RETURNS, history),
@@ -116,6 +124,11 @@ impl ProductDb {
         self.items.get(&key).filter(|item| item.is_offered())
     }
 
+    /// The item, if buyers can see it.
+    pub(crate) fn shown(&self, key: ItemKey) -> Option<&Item> {
+        self.items.get(&key).filter(|item| item.is_shown())
+    }
+
     pub(crate) fn changes(&mut self) -> Changes {
         let mut changes = Changes::default();
         self.books.take_changes(&mut changes);
@@ -128,6 +141,8 @@ impl ProductDb {
         self.returns.take_changes(&mut changes);
         self.details.take_changes(&mut changes);
         self.category_names.take_changes(&mut changes);
+        self.currency.take_changes(&mut changes);
+        self.suspended.take_changes(&mut changes);
         self.system.take_changes(&mut changes);
         changes
     }

@@ -15,4 +15,5 @@ mod reservations;
 mod reserved_details;
 mod returns;
 mod search;
+mod shop;
 mod text;

@@ -11,6 +11,11 @@ pub(crate) fn wsdl(url: &str) -> String {
     xmlns:xsd="http://www.w3.org/2001/XMLSchema">
   <wsdl:types>
     <xsd:schema targetNamespace="{FINANCIAL_NAMESPACE}" elementFormDefault="qualified">
+      <xsd:element name="currency" type="xsd:string">
+        <xsd:annotation>
+          <xsd:documentation>An optional header with the ISO 4217 code of amount_cents, which is always in hundredths.</xsd:documentation>
+        </xsd:annotation>
+      </xsd:element>
       <xsd:element name="AuthorizePayment">
         <xsd:complexType>
           <xsd:sequence>

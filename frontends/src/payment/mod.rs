@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
 use agora_proto::shop::{self, Wanted};
-use agora_proto::{Cents, key_hash};
+use agora_proto::{Cents, Currency, key_hash};
 use agora_runtime::recorder::{To, calls};
 use agora_runtime::telemetry::{Span, TRACEPARENT};
 use agora_runtime::{ClusterConfig, Role};
@@ -124,6 +124,7 @@ pub struct PaymentClient {
     pool: Arc<Mutex<Option<(u64, reqwest::Client)>>>,
     members: Arc<Members>,
     wanted: Wanted,
+    currency: Currency,
 }
 
 impl PaymentClient {
@@ -158,7 +159,10 @@ impl PaymentClient {
     ) -> Result<Self, PaymentError> {
         let members = config.members(Role::Financial).into_iter();
         let urls = members.map(|(id, member)| (id, config.url(&member.address) + "/"));
-        Self::for_members(urls.collect(), timeouts, dialer)
+        Ok(PaymentClient {
+            currency: config.shop.currency,
+            ..Self::for_members(urls.collect(), timeouts, dialer)?
+        })
     }
 
     /// The members are base URLs by member id.
@@ -174,6 +178,7 @@ impl PaymentClient {
             pool: Arc::default(),
             members,
             wanted: Wanted::Any,
+            currency: Currency::default(),
         };
         client.http().map(|_| client)
     }
@@ -312,7 +317,7 @@ impl PaymentClient {
             .request(Method::POST, url)?
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
             .header("SOAPAction", format!("\"{}:{operation}\"", soap::FINANCIAL_NAMESPACE))
-            .body(soap::write_message(operation, parameters));
+            .body(soap::write_request(operation, parameters, self.currency));
         if let Some(parent) = span.traceparent() {
             request = request.header(TRACEPARENT, parent);
         }

@@ -23,6 +23,7 @@ use crate::bank::Bank;
 use crate::databases::{Databases, Failure};
 use crate::payment::PaymentError;
 use crate::purchase::steps::{Backoff, SettleError, id_text, uuid};
+use crate::votes::keep_if_bought;
 
 /// The steps of one refund.
 #[derive(Clone)]
@@ -33,13 +34,16 @@ pub struct RefundSteps {
     purchase_id: Bytes,
     line: PurchaseLine,
     restock: bool,
+    /// The buyer, if their vote on the item may depend on this line.
+    voter: Option<u64>,
 }
 
 impl RefundSteps {
     pub fn new(app: &App, refund: Refund) -> Self {
-        let Refund { purchase_id, line, restock, .. } = refund;
+        let Refund { purchase_id, line, restock, cancelled_by, .. } = refund;
+        let voter = cancelled_by.filter(|_| app.shop.feedback_needs_purchase);
         let (databases, line) = (app.databases.patient(), line.unwrap_or_default());
-        RefundSteps { bank: app.payments.current(), databases, purchase_id, line, restock }
+        RefundSteps { bank: app.payments.current(), databases, purchase_id, line, restock, voter }
     }
 
     /// The refund's id in the ledger.
@@ -56,6 +60,9 @@ impl RefundSteps {
             restocked: if self.restock { self.line.quantity } else { 0 },
         };
         self.databases.change_product(deadline, None, product::command::Body::ReturnLine(line)).await?;
+        if let Some((buyer, item)) = self.voter.zip(self.line.item) {
+            keep_if_bought(&self.databases, deadline, buyer, item).await?;
+        }
         self.crash_point("returned").await;
         self.record(RefundStep::Return, deadline).await?;
         self.crash_point("return-recorded").await;

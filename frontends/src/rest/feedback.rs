@@ -1,20 +1,20 @@
 //! `PUT /items/{item_id}/feedback`: one replaceable vote per buyer and item.
 
-use agora_proto::common::ItemId;
-use agora_proto::v1::customer::{self, HasBought};
+use agora_db_client::CallError;
 use agora_proto::v1::product::{GiveFeedback, Vote, command};
 use axum::Json;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::app::{Caller, Context};
+use crate::app::Context;
 use crate::auth::token::Token;
-use crate::databases::{Failure, expected};
+use crate::databases::expected;
 use crate::idempotency::IdempotencyKey;
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::arrived;
 use crate::rest::fields::{self, Fields};
 use crate::rest::path::PathId;
+use crate::votes::{has_bought, keep_if_bought};
 
 /// A vote.
 #[derive(Deserialize, ToSchema)]
@@ -64,21 +64,24 @@ pub async fn give(
     let request: [&[u8]; 3] = [b"give feedback", text.as_bytes(), new.vote.as_str_name().as_bytes()];
     let idempotency = key.idempotency(&caller.user.scope, &request);
     context.claim(&key, &caller, &idempotency).await?;
-    if context.shop.feedback_needs_purchase && !has_bought(&context.renew_deadline(), &caller, item).await? {
+    let (needs_purchase, buyer_id) = (context.shop.feedback_needs_purchase, caller.user.id);
+    if needs_purchase
+        && !has_bought(&context.databases, context.renew_deadline().deadline, buyer_id, item).await?
+    {
         return Err(Problem::purchase_required());
     }
     let context = context.renew_deadline();
-    let command = command::Body::GiveFeedback(GiveFeedback {
-        buyer_id: caller.user.id,
-        item: Some(item),
-        vote: new.vote.into(),
-    });
+    let command =
+        command::Body::GiveFeedback(GiveFeedback { buyer_id, item: Some(item), vote: new.vote.into() });
     let given = context.databases.change_product(context.deadline, Some(idempotency), command).await?;
     let votes = expected!(product::Feedback, given)?;
+    if needs_purchase {
+        let kept =
+            keep_if_bought(&context.databases.patient(), context.renew_deadline().deadline, buyer_id, item)
+                .await;
+        if !kept.map_err(|failure| CallError::OutcomeUnknown(failure.to_string()))? {
+            return Err(Problem::purchase_required());
+        }
+    }
     Ok(Json(ItemVotes { thumbs_up: votes.thumbs_up, thumbs_down: votes.thumbs_down }))
-}
-
-async fn has_bought(context: &Context, caller: &Caller, item: ItemId) -> Result<bool, Failure> {
-    let query = customer::query::Body::HasBought(HasBought { buyer_id: caller.user.id, item: Some(item) });
-    expected!(customer::HasBought, context.databases.query_customer(context.deadline, query).await?)
 }

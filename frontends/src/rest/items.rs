@@ -59,6 +59,7 @@ pub async fn register(
     let (context, user) = context.user_after_body(&token).await?;
     let (key, item) = (key?, fields?.0.parse::<NewItem>()?);
     let (keyed, command) = item.command(&key, &user)?;
+    crate::currency::before_listing(&context, context.deadline).await?;
     let registered = context.databases.change_product(context.deadline, Some(keyed), command).await?;
     let registered = expected!(product::ItemRegistered, registered)?;
     let status = if registered.merged { StatusCode::OK } else { StatusCode::CREATED };

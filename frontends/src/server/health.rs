@@ -12,6 +12,7 @@ use axum::extract::State;
 use serde::Serialize;
 
 use crate::app::App;
+use crate::currency;
 use crate::databases::Failure;
 use crate::problem::Problem;
 
@@ -47,6 +48,7 @@ async fn check_databases(app: &App) -> Result<(), Problem> {
     let (customer, product) = tokio::join!(customer, product);
     check("customer", customer)?;
     check("product", product)?;
+    currency::require(app, deadline).await?;
     // A cluster version never goes back.
     let has_versions = async || {
         let (customer, product) = (&databases.customer, &databases.product);

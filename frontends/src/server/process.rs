@@ -24,7 +24,7 @@ use crate::rest::EventDelivery;
 use crate::server::admission::AdmissionControl;
 use crate::server::cors::CrossOrigin;
 use crate::server::routes;
-use crate::{purchase, tcp, web, withdrawals};
+use crate::{currency, purchase, tcp, web, withdrawals};
 
 /// The idle timeout exceeds that of common clients, so that they close first. The request timeout exceeds
 /// every handler's deadline. A long poll may outlast it, because nothing is read from its connection meanwhile.
@@ -112,6 +112,7 @@ async fn serve(
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
     tokio::spawn(publish_last_backup(app.databases.customer.clone()).boxed());
+    tokio::spawn(currency::watch(app.clone()).boxed());
     tokio::spawn(app.payments.clone().follow_members().boxed());
     if role == Role::Seller {
         tokio::spawn(withdrawals::run(app.databases.clone()).boxed());

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agora_proto::{CURRENCY_HEADER, Currency};
 use agora_runtime::http::erase;
 use axum::Router;
-use axum::middleware::{from_fn_with_state, map_response};
-use axum::response::Response;
+use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 
 use crate::app::{App, Context};
 use crate::problem::Problem;
-use crate::rest;
 use crate::server::health;
 use crate::server::observe::{AccessLog, observe};
+use crate::{currency, rest};
 
 const FRESH_KEYS_WITHIN: Duration = Duration::from_millis(500);
 
@@ -27,9 +25,9 @@ pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Ro
     let description = serde_json::to_value(rest::describe(app.role, description))?;
     let description: bytes::Bytes = rest::constrain(description, app.min_password_length).to_string().into();
     let operations = operations
+        .route_layer(from_fn_with_state(app.clone(), currency::guard))
         .method_not_allowed_fallback(erase(async || Problem::method_not_allowed()))
         .fallback(erase(async || Problem::not_found()));
-    let operations = naming_currency(operations, app.shop.currency);
     let own = unversioned
         .route("/.well-known/jwks.json", get(erase(jwks)))
         .route("/openapi.json", get(erase(async move || json(description))))
@@ -39,16 +37,6 @@ pub fn router(app: Arc<App>, unversioned: Router<Arc<App>>) -> anyhow::Result<Ro
         // A single layer, because each one costs as much as a small handler.
         .layer(from_fn_with_state(AccessLog(app.access_log), observe))
         .with_state(app))
-}
-
-/// Answers without the header are in USD, so a shop in that currency saves the layer.
-fn naming_currency(routes: Router<Arc<App>>, currency: Currency) -> Router<Arc<App>> {
-    if currency == Currency::default() {
-        return routes;
-    }
-    routes.layer(map_response(move |response: Response| async move {
-        ([(CURRENCY_HEADER, currency.code())], response)
-    }))
 }
 
 async fn jwks(context: Context) -> Result<axum::Json<serde_json::Value>, Problem> {

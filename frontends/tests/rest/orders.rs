@@ -253,6 +253,46 @@ async fn feedback_can_need_a_purchase() {
     vote(&stranger, 1).await.problem(403, "purchase_required");
     assert_eq!(vote(&order.buyer, 1).await.ok(200)["thumbs_up"], 1);
     assert_eq!(vote(&stranger, 0).await.ok(200)["thumbs_up"], 2);
+    let second = Order { id: order.buyer.order(&order.item, 1).await, ..order };
+    let purchases = second.buyer.api.get("/purchases").await.ok(200)["purchases"].clone();
+    for (purchase, votes) in [(0, 2), (1, 1)] {
+        let id = purchases[purchase]["purchase_id"].as_str().unwrap();
+        let cancel = format!("/purchases/{id}/lines/{}/cancel", second.item);
+        second.buyer.api.at(&cluster.buyers[1]).post(&cancel, json!({})).await.ok(200);
+        assert_eq!(
+            second.seller.api.get("/rating").await.ok(200)["thumbs_up"],
+            votes,
+            "the last line allows it"
+        );
+    }
+    vote(&second.buyer, 1).await.problem(403, "purchase_required");
+}
+
+#[tokio::test]
+async fn a_shop_takes_another_currency_only_until_it_has_an_item() {
+    let cluster = Arc::new(Cluster::start(Shape::SMALL));
+    let restart_in = |code| {
+        let mut file = cluster.file.clone();
+        file.shop.currency = agora_proto::Currency::from_code(code).unwrap();
+        cluster.rewrite(&file);
+        cluster.kill("buyer-2");
+        cluster.run("buyer-2");
+    };
+    restart_in("EUR");
+    cluster.wait_for(&format!("{}/readyz", cluster.buyers[1]));
+    let order = Order::place(&cluster).await;
+    let other = order.buyer.api.at(&cluster.buyers[1]);
+    restart_in("JPY");
+    cluster.wait_for(&format!("{}/healthz", cluster.buyers[1]));
+    let refusal = other.get("/purchases").await;
+    refusal.problem(503, "unavailable");
+    assert!(
+        format!("{refusal:?}").contains("are in USD, but this frontend's cluster file says JPY"),
+        "{refusal:?}"
+    );
+    restart_in("USD");
+    cluster.wait_for(&format!("{}/readyz", cluster.buyers[1]));
+    assert_eq!(other.get("/purchases").await.ok(200)["purchases"][0]["total"], "25.00");
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ mod xml;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::Currency;
 pub use xml::{Element, escape};
 
 /// The namespace of SOAP 1.1 envelopes.
@@ -139,12 +140,23 @@ pub fn read_parameters(element: &Element, known: &[&str]) -> Result<BTreeMap<Str
 
 /// Encodes an operation or reply in an envelope.
 pub fn write_message(name: &str, parameters: &[(&str, &str)]) -> String {
+    write_envelope("", &write_element(name, parameters))
+}
+
+/// Encodes an operation with the currency of its amounts. That is an optional header, which a service may ignore.
+pub fn write_request(name: &str, parameters: &[(&str, &str)], currency: Currency) -> String {
+    let header = format!(
+        "<soap:Header><fin:currency xmlns:fin=\"{FINANCIAL_NAMESPACE}\">{currency}</fin:currency></soap:Header>"
+    );
+    write_envelope(&header, &write_element(name, parameters))
+}
+
+fn write_element(name: &str, parameters: &[(&str, &str)]) -> String {
     let mut content = format!("<fin:{name} xmlns:fin=\"{FINANCIAL_NAMESPACE}\">");
     for (parameter, value) in parameters {
         content.push_str(&format!("<fin:{parameter}>{}</fin:{parameter}>", escape(value)));
     }
-    content.push_str(&format!("</fin:{name}>"));
-    write_envelope(&content)
+    content + &format!("</fin:{name}>")
 }
 
 /// Encodes a fault in an envelope.
@@ -161,15 +173,18 @@ pub fn write_fault(fault: &Fault) -> String {
         FaultCode::VersionMismatch | FaultCode::MustUnderstand => String::new(),
     };
     // The names within a Fault have no namespace in SOAP 1.1.
-    write_envelope(&format!(
-        "<soap:Fault><faultcode>soap:{code}</faultcode><faultstring>{text}</faultstring>{detail}</soap:Fault>"
-    ))
+    write_envelope(
+        "",
+        &format!(
+            "<soap:Fault><faultcode>soap:{code}</faultcode><faultstring>{text}</faultstring>{detail}</soap:Fault>"
+        ),
+    )
 }
 
-fn write_envelope(content: &str) -> String {
+fn write_envelope(header: &str, content: &str) -> String {
     format!(
-        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<soap:Envelope xmlns:soap=\"{ENVELOPE_NAMESPACE}\"><soap:Body>{content}\
-         </soap:Body></soap:Envelope>"
+        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<soap:Envelope xmlns:soap=\"{ENVELOPE_NAMESPACE}\">{header}\
+         <soap:Body>{content}</soap:Body></soap:Envelope>"
     )
 }
 
@@ -240,6 +255,16 @@ mod tests {
         let message = write_fault(&Fault::client("no <such> thing"));
         let fault = as_fault(&read_body(message.as_bytes()).unwrap()).unwrap();
         assert_eq!(fault, ("Client".to_owned(), "no <such> thing".to_owned()));
+    }
+
+    #[test]
+    fn a_request_names_its_currency_outside_the_body() {
+        let parameters = [("amount_cents", "298000")];
+        let request = write_request("Pay", &parameters, Currency::from_code("jpy").unwrap());
+        let header = &xml::parse(request.as_bytes()).unwrap().children[0].children[0];
+        assert!(header.is(FINANCIAL_NAMESPACE, "currency") && header.text == "JPY", "{request}");
+        let body = read_body(request.as_bytes()).unwrap();
+        assert_eq!(read_parameters(&body, &["amount_cents"]).unwrap()["amount_cents"], "298000");
     }
 
     #[test]

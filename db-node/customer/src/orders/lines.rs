@@ -123,6 +123,9 @@ impl CustomerDb {
             line: purchase.bought().get(usize::from(key.line)).map(bought_to_wire),
             restock: row.restock,
             pending: row.pending_to_wire(),
+            cancelled_by: (row.status == Status::Cancelled
+                && self.system.cluster().version >= agora_machine::QUOTES)
+                .then_some(purchase.buyer_id),
         })
     }
 

@@ -64,6 +64,8 @@ pub enum Listing {
     Offered,
     /// Removed by its seller. The row stays until no units are reserved and its votes are swept.
     Removed,
+    /// Still its seller's, but hidden from buyers while the seller is disabled.
+    Suspended,
 }
 
 /// An item row. Typical strings are inline, which avoids cache misses.
@@ -128,10 +130,14 @@ impl Item {
     }
 
     pub fn is_offered(&self) -> bool {
+        self.listing != Listing::Removed
+    }
+
+    pub(crate) fn is_shown(&self) -> bool {
         self.listing == Listing::Offered
     }
 
     pub(crate) fn is_searchable(&self) -> bool {
-        self.is_offered() && self.quantity > 0
+        self.is_shown() && self.quantity > 0
     }
 }

@@ -1,6 +1,6 @@
 //! Keyword search and text search, each over an inverted index, and an index by price.
 //!
-//! An item is indexed exactly while it is offered and in stock. Its document id is its creation number, which
+//! An item is indexed exactly while it is shown and in stock. Its document id is its creation number, which
 //! never changes and also breaks ties in the ranking, so cursors are stable under inserts and removals.
 
 mod keyword;
@@ -38,6 +38,15 @@ impl SearchIndex {
     pub fn build(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Result<Self, ItemKey> {
         let (keywords, prices) = (KeywordIndex::build(items)?, PriceIndex::build(items));
         Ok(SearchIndex { keywords, prices, text: TextIndex::build(items, details) })
+    }
+
+    /// Follows a change of the item's stock or listing.
+    pub fn update(&mut self, key: ItemKey, was_searchable: bool, item: &Item, details: Option<&Details>) {
+        match (was_searchable, item.is_searchable()) {
+            (false, true) => self.insert(key, item, details),
+            (true, false) => self.remove(key, item, details),
+            _ => {}
+        }
     }
 
     pub fn insert(&mut self, key: ItemKey, item: &Item, details: Option<&Details>) {

@@ -32,11 +32,7 @@ impl ProductDb {
         });
         self.update_books(|books| books.post(movement, offered, units));
         let Some(item) = self.items.get(&key) else { return };
-        match (was_searchable, item.is_searchable()) {
-            (false, true) => self.search.insert(key, item, self.details.get(key)),
-            (true, false) => self.search.remove(key, item, self.details.get(key)),
-            _ => {}
-        }
+        self.search.update(key, was_searchable, item, self.details.get(key));
         if !offered && item.reserved == 0 {
             self.removed.insert(key);
         }

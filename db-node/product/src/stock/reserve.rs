@@ -78,7 +78,7 @@ impl ProductDb {
         let id = ItemId::from(key);
         let short =
             |detail| Refusal { field: "lines".into(), ..Refusal::new(Code::InsufficientStock, detail) };
-        let item = self.offered(key).ok_or_else(|| short(format!("item {id} is no longer on sale")))?;
+        let item = self.shown(key).ok_or_else(|| short(format!("item {id} is no longer on sale")))?;
         if item.quantity < u64::from(quantity) {
             let left = item.quantity;
             return Err(short(format!(

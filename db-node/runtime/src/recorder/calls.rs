@@ -15,11 +15,12 @@ use crate::recorder::{Class, Label, To, is_on, label, publish, received, sent};
 pub const KEY_HEADER: &str = "agora-call";
 
 /// What the frontends ask on a timer, to find abandoned work and to keep their caches fresh.
-const POLLS: [&str; 7] = [
+const POLLS: [&str; 8] = [
     "GetUnfinished",
     "GetUnfinishedRefunds",
     "GetLastBackup",
     "GetAnyPurchase",
+    "GetCurrency",
     "GetOver",
     "ListSold",
     "ListWithdrawals",
