@@ -33,3 +33,11 @@ pub(super) async fn amount<R: Role>(client: &Client<R>, typed: &Amount) -> Resul
     let amount = typed.in_shop(of_shop(&client.sibling()).await?);
     amount.map_err(|why| CliError::Local(format!("invalid amount: {why}")))
 }
+
+pub(super) async fn if_given<R: Role>(
+    client: &Client<R>,
+    typed: &Option<Amount>,
+) -> Result<Option<Cents>, CliError> {
+    let Some(typed) = typed else { return Ok(None) };
+    amount(client, typed).await.map(Some)
+}

@@ -132,8 +132,8 @@ impl<P: Program> Executor<P> {
         }
         // A retry that had no effect leaves the original call's outcome unknown.
         let output = output.map_err(|error| match error {
-            CliError::Call(Error::Unavailable(failure)) if given.is_some() && failure.key.is_some() => {
-                CliError::Call(Error::OutcomeUnknown(failure))
+            CliError::Call(Error::Unavailable(failure)) if is_write && given.is_some() => {
+                CliError::Call(Error::OutcomeUnknown(Failure { key: given.map(str::to_owned), ..failure }))
             }
             CliError::Call(Error::Refused { status, code, detail, field, repeated: None })
                 if is_write && code == "invalid_session" =>

@@ -218,7 +218,21 @@ async fn a_typed_price_with_a_sign_is_not_sent_while_the_shops_currency_is_unkno
     let output =
         Home::new().run("seller", &server.url(), &["price", "3-17", "47 BGN", "--timeout", "3s"]).await;
     assert_eq!(code(&output), 3, "{}", stderr(&output));
+    let retry = ["price", "3-17", "47 BGN", "--timeout", "1s", "--idempotency-key", "first-try"];
+    let output = Home::new().run("seller", &server.url(), &retry).await;
+    assert!(code(&output) == 3 && stderr(&output).contains("first-try"), "{}", stderr(&output));
     assert!(server.seen().iter().all(|seen| seen.method == "GET"));
+}
+
+#[tokio::test]
+async fn a_buyers_amounts_are_read_in_the_shops_currency() {
+    let nothing = r#"{"categories":[],"items":[],"next_cursor":null}"#;
+    for (price, exit) in [("2,980", 0), ("$30", 2)] {
+        let server = Server::playing([Step::ok(nothing).in_currency("JPY")]).await;
+        let output = Home::new().run("buyer", &server.url(), &["search", "--max-price", price]).await;
+        assert_eq!(code(&output), exit, "{}", stderr(&output));
+        assert_eq!(server.seen().iter().any(|seen| seen.path.contains("max_price=2980.00")), exit == 0);
+    }
 }
 
 #[tokio::test]

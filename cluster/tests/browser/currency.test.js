@@ -32,18 +32,20 @@ async function check(desk, rows) {
   await press(desk, "Check file");
 }
 
-test("a list in yen is imported and paid in yen, with any hundredths shown", async (t) => {
+test("a list in yen is imported and paid in whole yen", async (t) => {
   const desk = await open(t, "seller", "import");
-  await check(desk, "Sencha,2980,JPY,3\nWhisk,1200.05,JPY,3");
+  await check(desk, "Sencha,2980,JPY,3\nWhisk,1200.5,JPY,3");
+  await see(desk, /JPY has no fractions/);
+  await check(desk, 'Sencha,"2,980",JPY,3\nWhisk,￥1200,JPY,3');
   await see(desk, /^¥2,980$/);
-  await see(desk, /^¥1,200\.05$/);
+  await see(desk, /^¥1,200$/);
   await press(desk, "Import 2 items");
   await see(desk, "Imported 2 items");
 
   const page = await open(t, "buyer", "");
   await enter(page, { "Max price": "$30" });
-  await see(page, "Enter an amount like 12.34, in JPY");
-  await enter(page, { Search: "sencha", "Max price": "¥2980" });
+  await see(page, /in \$, but this shop sells in JPY/);
+  await enter(page, { Search: "sencha", "Max price": "¥2,980" });
   await press(page, "Add to cart: Sencha");
   await page.getByRole("status").getByText("Added Sencha").waitFor();
   await page.goto(`${shop.urls.buyer[0]}/#/checkout`);
@@ -55,13 +57,24 @@ test("a list in yen is imported and paid in yen, with any hundredths shown", asy
 
 test("a list in dollars is refused until its currency is ignored", async (t) => {
   const desk = await open(t, "seller", "import");
-  await check(desk, "Mug,12.50,USD,3");
+  await check(desk, "Mug,12.00,USD,3");
   await see(desk, /in USD, but this shop sells in JPY \(shop\.currency.*use “Ignore the file’s currency”/);
   await see(desk, "Nothing was imported");
   await desk.getByLabel("Ignore the file’s currency").check();
   await press(desk, "Check file");
   await see(desk, "Prices in USD are read as JPY, not converted.");
-  await see(desk, /^¥12\.50$/);
+  await see(desk, /^¥12$/);
+});
+
+test("a sale that will end needs a choice", async (t) => {
+  const desk = await open(t, "seller", "import");
+  const buffer = Buffer.from("Title,Price,Sale price,Sale ends,Stock\nKettle,900,700,2060-01-31,3");
+  await desk.getByLabel("CSV file").setInputFiles({ name: "list.csv", mimeType: "text/csv", buffer });
+  await press(desk, "Check file");
+  await see(desk, /choose the price with “Sales that will end”: regular or sale/);
+  await desk.getByLabel("Sales that will end").selectOption("regular");
+  await press(desk, "Check file");
+  await see(desk, /^¥900$/);
 });
 
 test("the command line learns the currency without a login", async (t) => {

@@ -251,6 +251,8 @@ test("a seller lists, reprices, restocks and removes an item", async (t) => {
   await press(page, "New item");
   await enter(page, { Name: "Sofa", Keywords: "red, soft", Price: "1,299" });
   await see(page, "ambiguous");
+  await enter(page, { Price: "€5" });
+  await see(page, "in €, but this shop sells in USD");
   await enter(page, { Price: "1.299,00" });
   await see(page, "$1,299.00");
   await press(page, "Edit Sofa");
@@ -259,7 +261,8 @@ test("a seller lists, reprices, restocks and removes an item", async (t) => {
   await press(page, "Stock Sofa");
   await enter(page, { Units: "4" });
   await see(page, "5 in stock");
-  assert.deepEqual((await seller.call("GET", "/items")).items[0].keywords, ["red", "soft"]);
+  const [{ keywords, category_name }] = (await seller.call("GET", "/items")).items;
+  assert.deepEqual([keywords, category_name], [["red", "soft"], "Uncategorized"]);
   await press(page, "Remove Sofa");
   await press(page, "Remove item");
   await see(page, "No items yet");

@@ -17,6 +17,7 @@ use crate::app::App;
 
 mod accounts;
 mod address;
+mod amount;
 pub mod body;
 mod card;
 mod cart;
@@ -103,6 +104,7 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
         delete "/v1/session" => sessions::close_session,
         put "/v1/password" => own_account::change_password,
         post "/v1/account/close" => own_account::close_account,
+        get "/v1/amount" => amount::read_amount,
         get "/v1/categories" => categories::list_categories,
         get "/v1/sellers/{id}/rating" => ratings::of_seller,
     };

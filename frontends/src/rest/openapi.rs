@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(
             paths(Role::Seller),
             expected(
-                "put /password, post /account/close, get /categories, get /sales, post /import-plan, \
+                "put /password, post /account/close, get /amount, get /categories, get /sales, post /import-plan, \
                  get /events, get /items/{item_id}, get /sales/{purchase_id}/{item_id}, patch /sales/{purchase_id}/{item_id}, \
                  post /sales/{purchase_id}/{item_id}/ship, post /sales/{purchase_id}/{item_id}/refund, \
                  post /sellers, post /sessions, delete /session, delete /sessions, get /rating, get /sellers/{id}/rating, post /items, \
@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(
             paths(Role::Buyer),
             expected(
-                "put /password, post /account/close, get /categories, get /saved-cart, \
+                "put /password, post /account/close, get /amount, get /categories, get /saved-cart, \
                  post /purchases/{purchase_id}/lines/{item_id}/cancel, \
                  post /buyers, post /sessions, delete /session, delete /sessions, get /items, get /items/{item_id}, get /cart, \
                  post /cart/items, delete /cart/items/{item_id}, put /saved-cart, delete /cart, post /purchases, \

@@ -152,6 +152,7 @@ async fn seller_responses_conform() {
     described.call("POST", "/items", lamp(category), 200).await;
     described.call("POST", "/items", with_details(lamp(other)), 201).await;
     described.call("GET", "/categories", Value::Null, 200).await;
+    described.call("GET", "/amount?text=1,50", Value::Null, 200).await;
     described.call("POST", "/items", json!({"name": ""}), 422).await;
     let page = described.call("GET", "/items?limit=1", Value::Null, 200).await;
     assert!(page["next_cursor"].is_string());
@@ -202,6 +203,7 @@ async fn buyer_responses_conform() {
     described.call("POST", "/sessions", login, 201).await;
     described.call("GET", &format!("/sellers/{}/rating", seller.id), Value::Null, 200).await;
     described.call("GET", "/categories", Value::Null, 200).await;
+    described.call("GET", "/amount?text=1,50", Value::Null, 200).await;
     let search = format!("/items?category={category}&keyword=desk&keyword=light");
     let found = described.call("GET", &search, Value::Null, 200).await;
     assert_eq!(found["items"][0]["item_id"], item);

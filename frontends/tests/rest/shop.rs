@@ -37,6 +37,15 @@ async fn text_search_ranks_filters_and_keeps_its_place() {
 }
 
 #[tokio::test]
+async fn a_typed_amount_is_read_in_the_shops_currency() {
+    let buyer = User::buyer(&shared()).await;
+    assert_eq!(buyer.api.get("/amount?text=$1,299.5").await.ok(200), json!({"amount": "1299.50"}));
+    for query in ["", "?text=", "?text=1,299", "?text=%E2%82%AC5", "?text=1&text=2"] {
+        buyer.api.get(&format!("/amount{query}")).await.at_fault("text");
+    }
+}
+
+#[tokio::test]
 async fn an_edit_applies_once_and_leaves_earlier_sales_as_they_were() {
     let cluster = shared();
     let (seller, other, buyer) =

@@ -1,4 +1,5 @@
 /** @import {Category, Item} from "../api/types.js" */
+import { price } from "../api/amount.js";
 import { categories } from "../api/categories.js";
 import { list } from "../api/client.js";
 import { codeOf } from "../api/problem.js";
@@ -9,7 +10,7 @@ import { pager } from "../ui/lists.js";
 import { alertBox, explain } from "../ui/messages.js";
 import { picture } from "../ui/picture.js";
 import { go } from "../ui/router.js";
-import { count, price } from "../ui/typed.js";
+import { count } from "../ui/typed.js";
 import { addToCart } from "./cart.js";
 import { itemLink } from "./parts.js";
 
@@ -54,13 +55,13 @@ function filters(query, named) {
     ? select("Category", "category", categoryOptions(named, query.category), query.category)
     : byNumber;
   const element = form(
-    (values) =>
+    async (values) =>
       go("", {
         ...values,
         q: values.q.trim(),
         category: values.category.trim() && String(count(values, "category")),
-        min_price: values.min_price.trim() && price(values, "min_price"),
-        max_price: values.max_price.trim() && price(values, "max_price"),
+        min_price: values.min_price.trim() && (await price(values, "min_price")),
+        max_price: values.max_price.trim() && (await price(values, "max_price")),
       }),
     box(
       "filters",

@@ -1,13 +1,14 @@
 // The dialogs that change a seller's items.
 
 /** @import {Item} from "../api/types.js" */
+import { price } from "../api/amount.js";
 import { categories } from "../api/categories.js";
 import { call, postStock } from "../api/client.js";
 import { ask } from "../ui/dialog.js";
 import { box, hint } from "../ui/dom.js";
 import { field, select, suggestions, textArea } from "../ui/form.js";
 import { money, nameOf, stock } from "../ui/format.js";
-import { count, keywords, price, tags } from "../ui/typed.js";
+import { count, keywords, tags } from "../ui/typed.js";
 
 /** @typedef {Record<string, string>} Values */
 
@@ -54,7 +55,7 @@ function itemFields(values, ...more) {
 }
 
 /** @param {Values} values */
-const readItem = (values) => ({
+const readItem = async (values, hasPrice = true) => ({
   name: values.name.trim(),
   title: values.title.trim(),
   description: values.description.trim(),
@@ -62,7 +63,7 @@ const readItem = (values) => ({
   sku: values.sku.trim(),
   keywords: keywords(values.keywords),
   tags: tags(values.tags),
-  price: price(values, "price"),
+  price: hasPrice ? await price(values, "price") : "",
   condition: values.condition,
 });
 
@@ -78,9 +79,9 @@ export async function newItem() {
     field("Quantity", "quantity", { value: "1", inputMode: "numeric" }),
   );
   const dialog = ask("New item", "List item", itemFields(valuesOf(), placement), async (values) => {
-    const category = values.category.trim() || "1";
+    const category = values.category.trim() || "Uncategorized";
     const isNumber = /^\d+$/.test(category) && !names.includes(category);
-    const given = Object.entries(readItem(values)).filter(
+    const given = Object.entries(await readItem(values)).filter(
       ([name, value]) => value.length || name === "keywords",
     );
     const listed = await postStock("/items", {
@@ -101,7 +102,8 @@ export function editItem(item) {
     : field(`Name of category ${item.category}`, "category_name", OPTIONAL);
   const dialog = ask("Edit item", "Save", itemFields(valuesOf(item), category), async (values, edited) => {
     // Sending untouched fields would undo changes made elsewhere.
-    const changes = Object.entries(readItem(values)).filter(([name]) => edited.has(name));
+    const read = await readItem(values, edited.has("price"));
+    const changes = Object.entries(read).filter(([name]) => edited.has(name));
     if (values.category_name?.trim()) changes.push(["category_name", values.category_name.trim()]);
     if (!changes.length) return "Nothing was changed.";
     await call("PATCH", `/items/${item.item_id}`, Object.fromEntries(changes));

@@ -1,7 +1,7 @@
 // The import form's options, and the query of `POST /import-plan` that they make.
 
 import { box, h, hint } from "../ui/dom.js";
-import { checkbox, field, suggestions, textArea } from "../ui/form.js";
+import { checkbox, field, select, suggestions, textArea } from "../ui/form.js";
 import { count } from "../ui/typed.js";
 
 const ENCODINGS = [
@@ -34,6 +34,7 @@ const COLUMNS = {
   option: "Variant option",
   item_id: "Item id",
 };
+const ENDING_SALES = { "": "Report as a problem", regular: "Regular price", sale: "Sale price, for good" };
 const IGNORED = "Columns to ignore";
 /** @type {Record<string, string>} The importer's messages name the flags of the command line. */
 const FLAGS = {
@@ -41,6 +42,7 @@ const FLAGS = {
   "--skip-invalid": "“Skip rows with problems”",
   "--ignore-currency": "“Ignore the file’s currency”",
   "--default-quantity": "“Default quantity”",
+  "--ending-sales": "“Sales that will end”:",
   "--encoding": "“Encoding”",
   "--map": "“Choose columns”",
   "--update": "“agora seller import --update”",
@@ -61,6 +63,7 @@ export function optionFields() {
       }),
       suggestions(field("Encoding", "encoding", detected), ENCODINGS),
     ),
+    select("Sales that will end", "ending_sales", Object.entries(ENDING_SALES)),
     checkbox("Skip rows with problems", "skip_invalid"),
     checkbox("Cut names to 32 characters", "truncate"),
     checkbox("Ignore the file’s currency", "ignore_currency"),
@@ -82,7 +85,8 @@ export function readOptions(values) {
     if (values[flag]) query.set(flag, "true");
   if (values.default_quantity.trim())
     query.set("default_quantity", String(count(values, "default_quantity")));
-  if (values.encoding.trim()) query.set("encoding", values.encoding.trim());
+  for (const name of ["encoding", "ending_sales"])
+    if (values[name].trim()) query.set(name, values[name].trim());
   for (const name of Object.keys(COLUMNS)) {
     const header = values[`map.${name}`].trim();
     if (header) query.append("map", `${name}=${header === "-" ? "" : header}`);

@@ -6,7 +6,7 @@ import { currency } from "../api/settings.js";
 const usual = new Intl.NumberFormat("en-US", { style: "currency", currency });
 const hasFractions = usual.resolvedOptions().maximumFractionDigits !== 0;
 /** What precedes an amount: `$`, `CA$`, or a code and a space. */
-export const currencyPrefix = usual.format(0).replace(/0.*/, "");
+const currencyPrefix = usual.format(0).replace(/0.*/, "");
 
 /**
  * Exact, though totals may exceed 2^53 cents. Yen and the like show hundredths only if the amount has some.

@@ -148,7 +148,7 @@ impl Program for Buyer {
             BuyerCommand::Save { expected_version } => cart::saved(client.save_cart(expected_version).await?),
             BuyerCommand::Clear => cart::cleared(client.clear_cart().await?),
             BuyerCommand::Buy(payment) => {
-                let (ship_to, expected) = (payment.ship_to.address(), payment.expected());
+                let (ship_to, expected) = (payment.ship_to.address(), payment.expected(client).await?);
                 purchases::bought(
                     &client.checkout_as(&payment.card()?, ship_to.as_ref(), &expected).await?,
                     client.currency(),

@@ -1,10 +1,11 @@
 //! The arguments of `buyer buy`, and the prompts for the card.
 
-use agora_catalog::typed;
+use agora_catalog::typed::{self, Amount};
 use clap::Args;
 
 use super::address::AddressArguments;
-use crate::Cents;
+use crate::BuyerClient;
+use crate::cli::currency;
 use crate::cli::failure::CliError;
 use crate::cli::prompt::{ask_line, secret, until_valid};
 use crate::model::{Card, Expected};
@@ -25,8 +26,8 @@ pub(in crate::cli) struct PaymentArguments {
     #[arg(long, value_name = "DIGITS", env = "AGORA_CARD_SECURITY_CODE", hide_env_values = true)]
     security_code: Option<String>,
     /// Buy only if the total is this amount
-    #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
-    expected_total: Option<Cents>,
+    #[arg(long, value_name = "AMOUNT", value_parser = Amount::parse)]
+    expected_total: Option<Amount>,
     #[command(flatten)]
     pub(super) ship_to: AddressArguments,
     /// A retry may name a card that has expired since.
@@ -65,8 +66,8 @@ impl PaymentArguments {
         })
     }
 
-    pub(super) fn expected(&self) -> Expected {
-        Expected { total: self.expected_total, ..Expected::default() }
+    pub(super) async fn expected(&self, client: &BuyerClient) -> Result<Expected, CliError> {
+        Ok(Expected { total: currency::if_given(client, &self.expected_total).await?, ..Expected::default() })
     }
 
     pub(super) fn card(self) -> Result<Card, CliError> {

@@ -1,15 +1,16 @@
 //! `buyer search`.
 
-use agora_catalog::typed;
+use agora_catalog::typed::{self, Amount};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use crate::BuyerClient;
+use crate::cli::currency;
 use crate::cli::failure::CliError;
 use crate::cli::items::items;
 use crate::cli::output::Output;
 use crate::cli::paging::Paging;
 use crate::model::{Condition, DetailedItem, Search, Sort, TextSearch};
-use crate::{BuyerClient, Cents, Error};
 
 #[derive(Args)]
 pub(in crate::cli) struct SearchArguments {
@@ -23,11 +24,11 @@ pub(in crate::cli) struct SearchArguments {
     #[arg(long, short)]
     text: bool,
     /// Only at this price or more
-    #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
-    min_price: Option<Cents>,
+    #[arg(long, value_name = "AMOUNT", value_parser = Amount::parse)]
+    min_price: Option<Amount>,
     /// Only at this price or less
-    #[arg(long, value_name = "AMOUNT", value_parser = typed::price)]
-    max_price: Option<Cents>,
+    #[arg(long, value_name = "AMOUNT", value_parser = Amount::parse)]
+    max_price: Option<Amount>,
     /// Only in this condition
     #[arg(long, ignore_case = true)]
     condition: Option<Condition>,
@@ -50,18 +51,30 @@ pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) ->
     let show = |(found, next): (Vec<DetailedItem>, Option<String>)| {
         items(&found, next.as_deref(), client.currency())
     };
+    let SearchArguments { category, condition, sort, .. } = *arguments;
+    let min_price = currency::if_given(client, &arguments.min_price).await?;
+    let max_price = currency::if_given(client, &arguments.max_price).await?;
+    let fetch = async |text: &str, keywords: &[String]| {
+        let page = async |page| {
+            let within = Search { category, keywords: keywords.to_vec(), page };
+            let search = TextSearch { text: text.into(), min_price, max_price, condition, within };
+            let page = client.search_detailed(&search, sort.unwrap_or_default()).await?;
+            Ok((page.items, page.next_cursor))
+        };
+        arguments.paging.fetch(page).await
+    };
     let (text, keywords) = (arguments.keywords.join(" "), typed::keywords(&arguments.keywords));
     if arguments.text {
-        return show(arguments.fetch(client, &text, &[]).await?);
+        return show(fetch(&text, &[]).await?);
     }
     // A stored keyword may itself hold a comma.
     if keywords != arguments.keywords
-        && let Ok(page) = arguments.fetch(client, "", &arguments.keywords).await
+        && let Ok(page) = fetch("", &arguments.keywords).await
         && !page.0.is_empty()
     {
         return show(page);
     }
-    let by_keyword = arguments.fetch(client, "", &keywords).await;
+    let by_keyword = fetch("", &keywords).await;
     let is_miss = match &by_keyword {
         Ok((found, _)) => found.is_empty() && !arguments.paging.is_continued(),
         // Too long for keywords, or the cursor is that of an earlier fallback.
@@ -70,30 +83,12 @@ pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) ->
     if !is_miss || arguments.is_exact || keywords.is_empty() {
         return show(by_keyword?);
     }
-    match arguments.fetch(client, &text, &[]).await {
+    match fetch(&text, &[]).await {
         Ok(page) if page.0.is_empty() => show(page),
         Ok(page) => show(page).map(|output| Output {
             human: format!("No keyword matches. Text matches:\n{}", output.human),
             ..output
         }),
         Err(error) => Err(error.into()),
-    }
-}
-
-impl SearchArguments {
-    async fn fetch(
-        &self,
-        client: &BuyerClient,
-        text: &str,
-        keywords: &[String],
-    ) -> Result<(Vec<DetailedItem>, Option<String>), Error> {
-        let SearchArguments { category, min_price, max_price, condition, .. } = *self;
-        let fetch = async |page| {
-            let within = Search { category, keywords: keywords.to_vec(), page };
-            let search = TextSearch { text: text.into(), min_price, max_price, condition, within };
-            let page = client.search_detailed(&search, self.sort.unwrap_or_default()).await?;
-            Ok((page.items, page.next_cursor))
-        };
-        self.paging.fetch(fetch).await
     }
 }
