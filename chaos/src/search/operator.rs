@@ -31,7 +31,7 @@ enum Step {
     Start,
     Replace(String),
     Run(String),
-    MoveAside(String),
+    MoveAside(Vec<String>),
 }
 
 #[derive(Deserialize)]
@@ -96,7 +96,8 @@ fn steps_in(problem: &str, members: &[String]) -> Vec<Step> {
     let strays =
         problem.split_once(": it is not the shop's").filter(|(_, rest)| rest.contains("directory aside"));
     let strays = members.iter().filter(|name| strays.is_some_and(|(names, _)| names.contains(*name)));
-    let mut steps = Vec::from_iter(strays.cloned().map(Step::MoveAside));
+    let strays = Some(Vec::from_iter(strays.cloned())).filter(|names| !names.is_empty());
+    let mut steps = Vec::from_iter(strays.map(Step::MoveAside));
     for part in problem.split('`') {
         match part.split(' ').collect::<Vec<_>>()[..] {
             ["agora", "replace-node", name] => steps.push(Step::Replace(name.into())),
@@ -119,11 +120,8 @@ fn take(shop: &mut Shop<'_>, step: &Step) -> anyhow::Result<(bool, String)> {
     let mut outcome = (true, String::new());
     match step {
         Step::Start => {}
-        Step::Replace(name) | Step::MoveAside(name) => {
-            shop.kill(|other| other == name);
-            let directory = shop.home.join("data").join(name);
-            fs::rename(&directory, directory.with_extension(format!("replaced-{}", rand::random::<u32>())))?;
-        }
+        Step::Replace(name) => move_aside(shop, std::slice::from_ref(name))?,
+        Step::MoveAside(names) => move_aside(shop, names)?,
         Step::Run(line) => {
             let is_offline = line.contains("--into");
             shop.kill(|name| is_offline && members.contains(name));
@@ -137,4 +135,11 @@ fn take(shop: &mut Shop<'_>, step: &Step) -> anyhow::Result<(bool, String)> {
         }
     }
     shop.start(ALL, true).map(|()| outcome)
+}
+
+fn move_aside(shop: &mut Shop<'_>, names: &[String]) -> std::io::Result<()> {
+    shop.kill(|name| names.contains(name));
+    names.iter().map(|name| shop.home.join("data").join(name)).try_for_each(|directory| {
+        fs::rename(&directory, directory.with_extension(format!("replaced-{}", rand::random::<u32>())))
+    })
 }

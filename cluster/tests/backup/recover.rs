@@ -90,6 +90,7 @@ async fn a_store_is_recovered_from_its_latest_copy_once_that_has_stopped() {
     let (listed, source) = (text(&output.stdout), format!("from {}", arg(&file.data_of("product-3"))));
     assert!(listed.contains("(product-1): log position") && listed.contains(&source), "{output:?}");
     assert!(text(&output.stderr).contains("product-2: not seen"), "{output:?}");
+    assert_eq!(agora_storage::position_of(&into.join("product-2")).unwrap().member, Some(1));
     for swap in listed.lines().filter(|line| line.starts_with("  [ -d ")) {
         assert!(std::process::Command::new("sh").args(["-c", swap]).status().unwrap().success());
     }

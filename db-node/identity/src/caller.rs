@@ -32,8 +32,9 @@ pub enum Verdict {
     Foreign(Reason),
 }
 
-const REJOIN: &str = "stop it, move its directory aside, and start it with the current cluster file, on the shop's data if \
-     you have that. If all three stores were put back on purpose, restart the frontends instead";
+/// An empty node joins the group that its peers are in, so moving them aside one by one would keep that group alive.
+const REJOIN: &str = "stop all such nodes, move each directory aside, and only then start them with the current cluster \
+     file, on the shop's data if you have that. If all three stores were put back on purpose, restart the frontends instead";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {

@@ -82,8 +82,8 @@ async fn bootstrap_in_term(
         time_ms: seed.time.0,
         group: group_id::recovered_by(initiator),
     };
-    for directory in directories {
-        seed.install(directory, &position.encode_to_vec())?;
+    for (member, directory) in members.keys().zip(directories) {
+        seed.install(directory, *member as u64, &position.encode_to_vec())?;
         let mut log = LogStore::open(directory.log()).map_err(RecoveryError::Log)?;
         // Makes the first election use a higher term than the seed's.
         log.save_vote(&Vote::new(term, initiator)).await.map_err(log_failed)?;

@@ -44,7 +44,7 @@ pub struct Seed {
     /// The slot or log index of the state. Never 0, or a later member would replay the log onto an empty state.
     pub index: u64,
     /// What a recovered group inherits, so that it can be compared with the copies that it replaces.
-    position: Option<Position>,
+    position: Position,
 }
 
 impl Seed {
@@ -52,7 +52,13 @@ impl Seed {
     pub fn new<M: StateMachine>(mut state: M) -> Seed {
         let time = state.log_time();
         state.apply(time, &id_floor_command(state.system()));
-        Seed { state: Arc::new(state), kind: MachineKind::of::<M>(), time, index: 1, position: None }
+        Seed {
+            state: Arc::new(state),
+            kind: MachineKind::of::<M>(),
+            time,
+            index: 1,
+            position: Position::default(),
+        }
     }
 
     /// From a replica that has applied all of a survivor's log.
@@ -60,7 +66,7 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor_command(system))], replica.position().unwrap_or_default())?;
-        let position = Some(Position { group: 0, member: None, ..replica.clock().trail.position() });
+        let position = Position { group: 0, ..replica.clock().trail.position() };
         Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1), position })
     }
 
@@ -70,9 +76,10 @@ impl Seed {
         next_id_floor(previous, (clock % u128::from(CLOCK_MAX)) as u64)
     }
 
-    pub fn install(&self, directory: &Directory, position: &[u8]) -> Result<(), ReplicaError> {
+    /// Fills the directory of a member, and marks it as that member's.
+    pub fn install(&self, directory: &Directory, member: u64, position: &[u8]) -> Result<(), ReplicaError> {
         directory.log().write(LogBatch { meta: vec![self.kind.rules_meta()], ..LogBatch::default() })?;
-        self.position.iter().for_each(|position| directory.state().note_position(position));
+        directory.state().note_position(&Position { member: Some(member), ..self.position.clone() });
         Replica::seed(self.kind, &directory.state(), &*self.state, position)
     }
 }

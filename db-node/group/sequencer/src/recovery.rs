@@ -67,9 +67,9 @@ pub fn bootstrap(seed: &Seed, ids: &[usize], members: &[Directory]) -> Result<()
     let (slot, time_ms) = (Slot(seed.index), seed.time.0);
     let disks: Vec<DiskId> = members.iter().map(|member| DiskId(member.disk().as_u128())).collect();
     let group = disks.first().copied().unwrap_or_default();
-    let list = MemberList::of_voters(group, ids.into_iter().zip(disks.iter().copied()));
-    for (disk, member) in disks.into_iter().zip(members) {
-        seed.install(member, &position::of(slot, Epoch::BOOTSTRAP))?;
+    let list = MemberList::of_voters(group, ids.iter().copied().zip(disks.iter().copied()));
+    for ((id, disk), member) in ids.into_iter().zip(disks).zip(members) {
+        seed.install(member, id.0.into(), &position::of(slot, Epoch::BOOTSTRAP))?;
         let initial = Durable::of_list(disk, list.clone());
         let base = Base { slot, time_ms, ..initial.base };
         let meta = vec![
