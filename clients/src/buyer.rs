@@ -1,7 +1,6 @@
 //! The buyer API.
 
 use agora_proto::common::ItemId;
-use agora_proto::quote::Quote;
 use agora_proto::{Cents, Purpose};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -69,20 +68,13 @@ impl Client<Buyer> {
         self.read(Request::get("/cart", Vec::new())).await.map(|cart| self.saw(cart))
     }
 
-    /// Remembers the cart's quote for the purchase. The saved version stays as it was first seen: looking again at a copy
-    /// that another session has bought must not make it new.
+    /// Remembers the cart's quote for the purchase.
     fn saw<T>(&self, Quoted { quote, cart }: Quoted<T>) -> T {
-        let mut seen = self.quote.lock();
-        *seen = match (*seen, quote.and_then(|quote| quote.parse::<Quote>().ok())) {
-            (Some(Quote { saved_version: saved_version @ 1.., .. }), Some(new)) if new.saved_version > 0 => {
-                Some(Quote { saved_version, ..new })
-            }
-            (_, new) => new,
-        };
+        *self.quote.lock() = quote.and_then(|quote| quote.parse().ok());
         cart
     }
 
-    /// This session itself has changed the saved cart. 0 leaves the version to the next cart.
+    /// This session itself has changed the saved cart.
     fn rebase_quote(&self, saved_version: u64) {
         if let Some(quote) = self.quote.lock().as_mut() {
             quote.saved_version = saved_version;

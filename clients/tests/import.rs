@@ -133,6 +133,15 @@ async fn an_export_takes_away_no_more_than_is_left() {
         (code, Vec::from_iter(writes.iter().map(body))),
         (0, vec![json!({"delta": -3}), json!({"delta": -2})])
     );
+
+    // With nothing left, the key is used up all the same, so a rerun takes none of the units that came since.
+    let (file, short) =
+        (export().replace("5.00,3", "5.00,0"), || Step::problem(409, "insufficient_stock", "no"));
+    let (_, _, first) =
+        import(file.as_bytes(), &["--update"], vec![page(&[mug("5.00", 0)]), short(), units(0)]).await;
+    let steps = vec![page(&[mug("5.00", 5)]), short(), Step::problem(422, "idempotency_key_reused", "no")];
+    let (code, report, again) = import(file.as_bytes(), &["--update"], steps).await;
+    assert_eq!((code, &report["updated"], &again[1].key), (0, &json!(0), &first[1].key));
 }
 
 #[tokio::test]

@@ -49,7 +49,9 @@ const PAYMENT_TIMEOUTS: PaymentTimeouts =
 /// How the cluster file's currency last compared with the shop's.
 #[derive(Default)]
 pub struct Agreement {
+    /// Neither of these two is set until the product database has answered.
     pub holds: AtomicBool,
+    pub differs: AtomicBool,
     /// The shop has items in this currency.
     pub is_final: AtomicBool,
 }

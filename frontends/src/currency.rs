@@ -17,10 +17,14 @@ use crate::problem::Problem;
 
 /// A restore can put another shop behind a frontend that runs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Logins and orders need no product database, so a frontend that starts without one does not wait long for it.
+const ASK_WITHIN: Duration = Duration::from_millis(500);
 
-/// Middleware that refuses requests until the currencies agree, and then names the currency unless it is USD.
+/// Middleware that refuses requests if the currencies differ, and otherwise names the currency unless it is USD.
 pub async fn guard(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    if let Err(problem) = require(&app, Instant::now() + app.database_timeout).await {
+    if let Err(problem) = require(&app, Instant::now() + ASK_WITHIN).await
+        && app.currency.differs.load(Relaxed)
+    {
         return problem.into_response();
     }
     let (currency, response) = (app.shop.currency, next.run(request).await);
@@ -42,10 +46,10 @@ pub async fn before_listing(app: &App, deadline: Instant) -> Result<(), Problem>
 /// Compares, for ever.
 pub async fn watch(app: Arc<App>) {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
         if let Err(problem) = compare(&app, false, Instant::now() + CHECK_INTERVAL).await {
             tracing::debug!(?problem, "the shop's currency is not confirmed");
         }
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -53,6 +57,7 @@ async fn compare(app: &App, is_listing: bool, deadline: Instant) -> Result<(), P
     let own = app.shop.currency.code();
     let stored = stored(app, is_listing, deadline).await.map_err(Failure::harmless)?;
     let other = stored.as_deref().filter(|stored| *stored != own);
+    app.currency.differs.store(other.is_some(), Relaxed);
     app.currency.holds.store(other.is_none(), Relaxed);
     app.currency.is_final.store(stored.as_deref() == Some(own), Relaxed);
     other.map_or(Ok(()), |stored| {

@@ -33,12 +33,19 @@ pub struct Shape {
     pub admission: fn() -> Admission,
     /// The crash point listener.
     pub crash_points: Option<SocketAddr>,
+    pub max_cluster_version: Option<u32>,
 }
 
 impl Shape {
     /// One node for each database, two frontends of each kind, and every payment is approved.
-    pub const SMALL: Shape =
-        Shape { nodes: 1, frontends: 2, approval_rate: 1.0, admission: Shape::patient, crash_points: None };
+    pub const SMALL: Shape = Shape {
+        nodes: 1,
+        frontends: 2,
+        approval_rate: 1.0,
+        admission: Shape::patient,
+        crash_points: None,
+        max_cluster_version: None,
+    };
 
     /// The databases get as long as a request may take.
     pub fn patient() -> Admission {
@@ -123,7 +130,8 @@ impl Cluster {
     fn spawn(shape: Shape) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut ports = FreePorts::claim(PORTS).unwrap();
-        let file = cluster_file(shape, directory.path().join("data"), &mut ports);
+        let mut file = cluster_file(shape, directory.path().join("data"), &mut ports);
+        file.log.max_cluster_version = shape.max_cluster_version;
         std::fs::write(directory.path().join("cluster.toml"), file.to_toml().unwrap()).unwrap();
         let urls =
             |endpoints: &[Endpoint]| endpoints.iter().map(|e| format!("http://{}", e.address)).collect();

@@ -125,5 +125,8 @@ pub use money::Cents;
 pub use purpose::Purpose;
 pub use silence::{TICKS, smoothed_rtt, until_silent_for};
 
+/// The category of items that were listed without one.
+pub const UNCATEGORIZED: &str = "Uncategorized";
+
 /// The encoded `FileDescriptorSet` of all protocols, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

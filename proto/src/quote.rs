@@ -12,7 +12,7 @@ use crate::v1::product::Condition;
 /// Written as `SAVED_VERSION-TERMS`. The default matches no cart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quote {
-    /// The saved cart's version, which the customer database checks. 0 if no other session can have a copy of this cart.
+    /// The version of the saved cart of which this cart is a copy, or else 0. The customer database checks it.
     pub saved_version: u64,
     /// The [`terms`] of the lines, which the product database checks.
     pub terms: [u8; 16],

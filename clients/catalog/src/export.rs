@@ -3,27 +3,39 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use agora_proto::common::ItemId;
+use agora_proto::key_hash;
 use agora_proto::limits::UNITS_MAX;
 use agora_proto::spreadsheet::escape;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::item::identity;
 use crate::{ItemDetails, NewItem, cells};
 
 const CLASSIC_HEADER: &str = "name,category,keywords,condition,price,quantity";
 const DETAILS: [&str; 6] = ["sku", "title", "description", "tags", "image_url", "category_name"];
 
-/// The stock that an export saw. The time tells exports apart, and shares the cell so that neither is deleted alone.
+/// What an export saw of an item. The time tells exports apart. All share one cell, so that none is deleted alone.
 #[derive(Clone, Copy, Debug)]
 pub struct ExportedStock {
     pub units: u64,
+    /// The [`digest`] of the item.
+    pub digest: u32,
     pub at: SystemTime,
+}
+
+/// Stands for all that an update can change, but for the stock and the category's name.
+pub fn digest(item: &NewItem, details: &ItemDetails) -> u32 {
+    let hash = key_hash(&[&identity(item, &Value::Null), &details.clone().tidied().fingerprint()]);
+    u32::from_be_bytes(std::array::from_fn(|at| hash[at]))
 }
 
 impl ExportedStock {
     pub fn parse(cell: &str) -> Result<Self, String> {
-        let parts = cell.split_once(" at ").and_then(|(units, at)| {
+        let parts = cell.split_once(" at ").and_then(|(seen, at)| {
+            let (units, digest) = seen.split_once(" of ")?;
             let units = units.parse().ok().filter(|units| *units <= UNITS_MAX)?;
-            Some(ExportedStock { units, at: humantime::parse_rfc3339(at).ok()? })
+            let (digest, at) = (u32::from_str_radix(digest, 16).ok()?, humantime::parse_rfc3339(at).ok()?);
+            Some(ExportedStock { units, digest, at })
         });
         parts.ok_or_else(|| "not as it was exported; restore or clear this cell".into())
     }
@@ -32,16 +44,17 @@ impl ExportedStock {
 /// Formats items as CSV that can be imported again, escaping spreadsheet formulas. Agora's own columns are followed by
 /// `item_id`, each detail that some item has, and `exported_stock`.
 pub fn write<'a>(items: impl IntoIterator<Item = (ItemId, &'a NewItem, &'a ItemDetails)>) -> String {
-    let items =
-        Vec::from_iter(items.into_iter().map(|(id, item, details)| (id, item, detail_cells(details))));
+    let items = Vec::from_iter(
+        items.into_iter().map(|(id, item, details)| (id, item, detail_cells(details), digest(item, details))),
+    );
     let used = Vec::from_iter((0..DETAILS.len()).filter(|at| items.iter().any(|it| !it.2[*at].is_empty())));
     let header = used.iter().fold(format!("{CLASSIC_HEADER},item_id"), |row, at| row + "," + DETAILS[*at]);
     let now = humantime::format_rfc3339_millis(SystemTime::now().max(UNIX_EPOCH));
-    let rows = items.iter().map(|(id, item, details)| {
+    let rows = items.iter().map(|(id, item, details, digest)| {
         // Without the apostrophe, a spreadsheet turns 3-17 into a date.
         let start = format!("{},'{id}", classic_cells(item));
         let row = used.iter().fold(start, |row, at| row + "," + &quoted(&details[*at]));
-        format!("{row},{} at {now}", item.quantity)
+        format!("{row},{} of {digest:08x} at {now}", item.quantity)
     });
     let csv = rows.fold(header + ",exported_stock\n", |csv, row| csv + &row + "\n");
     // Without a byte order mark, Excel assumes a legacy encoding.

@@ -10,9 +10,6 @@ use crate::field::{Field, Fields};
 use crate::item::{Hash, identity, key_of};
 use crate::{ItemDetails, NewItem};
 
-/// The category of rows that have none.
-pub const UNCATEGORIZED: &str = "Uncategorized";
-
 /// An item of a file. It serializes as the body of `POST /items`.
 #[derive(Clone, Debug)]
 pub struct Offer {
@@ -77,7 +74,7 @@ impl Offer {
     /// The offer as it is without a spare category, if it has one.
     pub(crate) fn uncategorized(&self) -> Option<Offer> {
         let mut offer = self.has_spare_category.then(|| self.clone())?;
-        offer.details.category_name = UNCATEGORIZED.into();
+        offer.details.category_name = agora_proto::UNCATEGORIZED.into();
         offer.given.remove(Field::CategoryName);
         Some(offer)
     }

@@ -11,7 +11,6 @@ use crate::field::{Field, Fields, Layout, normalized};
 use crate::findings::{Findings, quoting};
 use crate::header::Header;
 use crate::magento::Magento;
-use crate::offer::UNCATEGORIZED;
 use crate::pricing::Pricing;
 use crate::product::{Product, Products, TAGS_LEFT_OUT, TITLES_CUT};
 use crate::sheet::{Row, Sheet};
@@ -34,6 +33,8 @@ pub struct RowReader<'a> {
     rows_read: usize,
     /// For each SKU and options, the first row, and whether that has an item id.
     skus: HashMap<(String, String), (usize, bool)>,
+    /// For each SKU and item id, the first row.
+    sku_ids: HashMap<(String, String), usize>,
     pub pricing: Pricing<'a>,
     pub findings: &'a mut Findings,
 }
@@ -56,6 +57,7 @@ impl<'a> RowReader<'a> {
             magento,
             rows_read: 0,
             skus: HashMap::new(),
+            sku_ids: HashMap::new(),
             pricing,
             findings,
         }
@@ -217,10 +219,13 @@ impl<'a> RowReader<'a> {
 
     /// A SKU names one item. Only variants may share it, and items that their ids tell apart.
     fn claim_sku(&mut self, row: &Row, sku: &str) {
-        let has_id = !self.header.cell(row, Field::ItemId).is_empty();
+        let id = self.header.cell(row, Field::ItemId);
         let key = (sku.to_owned(), self.variant_options(row, ""));
-        let (first, first_has_id) = *self.skus.entry(key).or_insert((row.number, has_id));
-        if first != row.number && !(has_id && first_has_id) {
+        let first = match *self.skus.entry(key).or_insert((row.number, !id.is_empty())) {
+            (_, true) if !id.is_empty() => *self.sku_ids.entry((sku.into(), id.into())).or_insert(row.number),
+            (first, _) => first,
+        };
+        if first != row.number {
             let why = format!("row {first} has this SKU too; keep one of the two, or give each its own SKU");
             self.findings.report(row.number, Field::Sku, quoting(sku, &why));
         }
@@ -297,7 +302,7 @@ impl<'a> RowReader<'a> {
             return self.findings.parse(row.number, Field::Category, cell, number);
         }
         if details.category_name.is_empty() {
-            details.category_name = UNCATEGORIZED.into();
+            details.category_name = agora_proto::UNCATEGORIZED.into();
             if !self.options.update {
                 self.findings.remark(row.number, "No category, so listed under \"Uncategorized\"");
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agora_proto::common::ItemId;
 use agora_proto::{Cents, keyword};
 
-use crate::export::ExportedStock;
+use crate::export::{ExportedStock, digest};
 use crate::field::Field;
 use crate::findings::Findings;
 use crate::item::folded;
@@ -79,7 +79,7 @@ pub fn plan(
     options: &ImportOptions,
     findings: &mut Findings,
 ) -> Vec<Update> {
-    let mut listings = Listings::default();
+    let (mut listings, has_unread_rows) = (Listings::default(), findings.problem_count > 0);
     listed.iter().for_each(|(id, item, details)| listings.insert(*id, item, details));
     let listed: HashMap<_, _> = listed.iter().map(|(id, item, details)| (*id, (item, details))).collect();
     let (matches, mut updates) = (listings.compare(offers), Vec::new());
@@ -104,9 +104,9 @@ pub fn plan(
             // The id finds the item, but the update would corrupt its SKU.
             (Some(id), _) if is_rewritten(id, &offer) => listings.fragile_skus.report(&offer, id, findings),
             (_, Match::Listed(id) | Match::Changed(id)) => {
-                updates.extend(
-                    listed.get(&id).map(|(item, details)| compare(offer, id, item, details, findings)),
-                );
+                let listed = listed.get(&id);
+                updates
+                    .extend(listed.and_then(|(item, details)| decided(offer, id, item, details, findings)));
             }
             (_, Match::Ambiguous(id) | Match::Repeated(id)) => report_ambiguous(&offer, id, findings),
             (_, Match::New | Match::Included(_))
@@ -124,6 +124,9 @@ pub fn plan(
             _ => offers.push(offer),
         }
     }
+    let has_other_sku = |id, draft: &Offer| {
+        draft.gives(Field::Sku) && listed.get(&id).is_some_and(|(_, it)| it.sku.trim() != draft.details.sku)
+    };
     // A draft may be a copy of a row that is on sale, so it gets only an item that no such row has.
     matches.iter().filter_map(|found| found.id()).for_each(|id| _ = listings.keys.remove(&id));
     for (draft, found) in drafts.iter().zip(listings.compare(drafts)) {
@@ -131,6 +134,14 @@ pub fn plan(
             // Its own item is gone already.
             _ if draft.id.is_some() && draft.id != found.id() => {}
             Match::New | Match::Included(_) => {}
+            // A removal can't be undone, so it takes more than a likeness.
+            Match::Listed(id) | Match::Changed(id) if draft.id.is_none() && has_other_sku(id, draft) => {
+                report_ambiguous(draft, id, findings);
+            }
+            Match::Listed(id) | Match::Changed(id) if has_unread_rows => {
+                let detail = format!("{id} stays on sale, since an invalid row may be meant for it too");
+                findings.report(draft.row, Field::Status, detail);
+            }
             Match::Listed(id) | Match::Changed(id) => {
                 updates.push(Update { row: draft.row, id, is_removal: true, ..Update::default() });
             }
@@ -144,6 +155,31 @@ pub fn plan(
 fn report_ambiguous(offer: &Offer, id: ItemId, findings: &mut Findings) {
     let detail = format!("several rows or items are like {id}; give each its own SKU, or its item_id");
     findings.report(offer.row, Field::Sku, detail);
+}
+
+/// The difference, but nothing that would undo an edit which the row's export has not seen.
+fn decided(
+    offer: Offer,
+    id: ItemId,
+    item: &NewItem,
+    details: &ItemDetails,
+    findings: &mut Findings,
+) -> Option<Update> {
+    let outdated = offer.exported.filter(|seen| seen.digest != digest(item, details));
+    let is_as_exported = outdated.is_some_and(|seen| seen.digest == digest(&offer.item, &offer.details));
+    let update = compare(offer, id, item, details, findings);
+    if outdated.is_none() || !update.has_edits() {
+        Some(update)
+    } else if is_as_exported {
+        findings
+            .remark(update.row, "Edited since this export, so the price and texts are left as they are now");
+        Some(Update { row: update.row, id, restock: update.restock, ..Update::default() })
+    } else {
+        let detail =
+            format!("{id} was edited since this export; export your items again, and edit the new file");
+        findings.report(update.row, Field::ExportedStock, detail);
+        None
+    }
 }
 
 fn compare(

@@ -151,7 +151,10 @@ impl ImportArguments {
         drop(listed);
         require_usable(&mut import)?;
         if self.choose_stock(&updates)? == Some(Stock::Keep) {
-            updates.iter_mut().for_each(|update| update.restock = None);
+            // The question is not about the edits of an export.
+            for update in &mut updates {
+                update.restock.take_if(|it| self.stock.is_some() || it.key.is_none());
+            }
         }
 
         let mut report = Report { lines: Vec::new(), json: json!({}) };

@@ -3,13 +3,14 @@
 //! Saves use optimistic concurrency control. Each change increments the saved cart's version, and a save that
 //! expects another version, by default the one its session last saw, fails with a conflict.
 
-use agora_machine::Timestamp;
+use agora_machine::{QUOTES, Timestamp};
 use agora_proto::common::{self, Code, Refusal};
 use agora_proto::limits::{CART_LINE_UNITS, CART_LINES};
 use agora_proto::v1::customer::{
     AddToCart, CartSaved, ClearCart, Done, GetCart, RemoveFromCart, SaveCart, response::Body,
 };
 
+use crate::keys::TokenHash;
 use crate::state::CustomerDb;
 use crate::validate;
 
@@ -77,8 +78,16 @@ impl CustomerDb {
             return Err(Refusal::new(Code::SavedCartConflict, detail));
         }
         let saved_version = self.carts.save(&token, buyer_id, cart.lines);
+        self.note_copy(token);
         self.sessions.used(&token, now);
         Ok(Body::CartSaved(CartSaved { saved_version }))
+    }
+
+    /// The session's cart equals the saved cart now.
+    pub(crate) fn note_copy(&mut self, token: TokenHash) {
+        if self.system.cluster().version >= QUOTES && self.carts.has_lines(&token) {
+            self.carts.copies.insert(token, ());
+        }
     }
 
     pub(crate) fn clear_cart(&mut self, now: Timestamp, command: &ClearCart) -> Result<Body, Refusal> {

@@ -68,6 +68,7 @@ impl StateMachine for CustomerDb {
         self.carts.active.take_changes(&mut changes);
         self.carts.saved.take_changes(&mut changes);
         self.carts.locks.take_changes(&mut changes);
+        self.carts.copies.take_changes(&mut changes);
         self.purchases.take_changes(&mut changes);
         self.security.take_changes(&mut changes);
         self.last_backup_ms.take_changes(&mut changes);
@@ -100,7 +101,7 @@ impl StateMachine for CustomerDb {
                 .chain(self.last_backup_ms.records())
                 .chain(self.orders.live_records())
                 .chain(self.feeds.rows.records())
-                .chain(self.carts.locks.records())
+                .chain(self.carts.locks.records().chain(self.carts.copies.records()))
                 .chain(self.system.records()),
         )
     }

@@ -66,6 +66,7 @@ impl CustomerDb {
                 self.sessions.insert(token, SessionRow { user, touched_ms: now.0 });
                 if user.role == Role::Buyer {
                     self.carts.open_active(token, user.id);
+                    self.note_copy(token);
                 }
             }
         }

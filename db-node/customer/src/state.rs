@@ -39,6 +39,7 @@ const LINE_DETAILS: TableId = TableId(21);
 const EVENTS: TableId = TableId(22);
 const FEEDS: TableId = TableId(23);
 const CART_LOCKS: TableId = TableId(24);
+const CART_COPIES: TableId = TableId(25);
 
 /// The history tables whose removed or overwritten rows must leave the disk soon. Stored answers show carts.
 pub const PERSONAL_HISTORY: [TableId; 2] = [ANSWERS, ADDRESSES];
@@ -78,7 +79,7 @@ impl CustomerDb {
             answers: DedupTable::new(ANSWERS, max),
             accounts: Accounts::new(ACCOUNTS),
             sessions: Sessions::new(SESSIONS),
-            carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS, CART_LOCKS),
+            carts: Carts::new(ACTIVE_CARTS, SAVED_CARTS, CART_LOCKS, CART_COPIES),
             purchases: Purchases::new(PURCHASES, UNFINISHED, PURCHASE_DATES, history),
             orders: Orders::new([ADDRESSES, LINES, REFUNDS, ERASURES, LINE_DETAILS], history),
             feeds: Feeds::new(EVENTS, FEEDS, history),
@@ -143,6 +144,7 @@ impl CustomerDb {
             EVENTS => self.feeds.load_event(record),
             FEEDS => self.feeds.rows.load(record),
             CART_LOCKS => self.carts.locks.load(record),
+            CART_COPIES => self.carts.copies.load(record),
             table if System::owns(table) => self.system.load(record),
             TableId(other) => {
                 Err(record.corrupt(format!("there is no table {other} in the customer database")))
@@ -167,7 +169,8 @@ impl CustomerDb {
                 );
             }
         }
-        for (token, _) in self.carts.active.iter() {
+        let copies = self.carts.copies.iter().map(|(token, ())| token);
+        for token in self.carts.active.iter().map(|(token, _)| token).chain(copies) {
             if !self.sessions.rows.contains_key(token) {
                 return corrupt(ACTIVE_CARTS, &token.0, "a cart without a session");
             }

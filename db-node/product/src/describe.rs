@@ -1,8 +1,10 @@
 //! Sellers' commands that set details or name a category.
 
+use agora_machine::QUOTES;
 use agora_proto::common::Refusal;
 use agora_proto::v1::product as proto;
 use agora_proto::v1::product::response::Body;
+use agora_proto::{UNCATEGORIZED, keyword};
 
 use crate::rows::details::{CategoryName, Details, View};
 use crate::rows::item::{Item, ItemKey};
@@ -42,6 +44,12 @@ impl ProductDb {
         let details = edited(self.details.get(key).cloned().unwrap_or_default(), changes);
         validate::details(&details)?;
         let name = changes.category_name.clone().map(|name| CategoryName { name, named_by: edit.seller_id });
+        // All sellers' items without a category share that name.
+        let is_fixed = self.system.cluster().version >= QUOTES
+            && keyword::are_same(self.category_names.name(key.category), UNCATEGORIZED);
+        if is_fixed && name.as_ref().is_some_and(|new| !keyword::are_same(&new.name, UNCATEGORIZED)) {
+            return Err(Refusal::field("category_name", format!("{UNCATEGORIZED} can't be renamed")));
+        }
         let name = name.map_or(Ok(None), |name| self.category_names.check_rename(key.category, name))?;
         let item = self.replace_item(key, edit, details.non_empty())?;
         if let Some(name) = name {

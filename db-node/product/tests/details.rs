@@ -97,6 +97,15 @@ fn only_the_seller_who_named_a_category_renames_it() {
 }
 
 #[test]
+fn nobody_renames_the_category_of_items_without_one() {
+    for (version, outcome) in [(12, Ok(())), (13, Err(invalid("category_name")))] {
+        let mut shop = Shop::at_version(version);
+        assert_eq!(shop.offer(by_name("Uncategorized")), Ok(id(10_000, 1)));
+        assert_eq!(shop.change(rename(1, 10_000, 1, "Junk")).map(drop), outcome);
+    }
+}
+
+#[test]
 fn each_wrong_detail_is_named_and_changes_nothing() {
     let mut shop = Shop::at_version(8);
     let long = |most: usize| "ž".repeat(most + 1);

@@ -8,6 +8,7 @@
 //! queue and loop, so that a payment outage cannot delay it. The two steps of a refund are kept apart likewise.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use agora_proto::common::{Code, Refusal};
@@ -121,7 +122,8 @@ impl Finisher {
         let unfinished = expected!(customer::Unfinished, databases.query_customer(deadline, query).await?)?;
         metrics::gauge!(queue.gauge).set(unfinished.purchases as f64);
         let due = if voids { unfinished.voids_due } else { unfinished.due };
-        if !due {
+        // The financial service is told the currency of each repayment.
+        if !due || matches!(job, Job::Repay) && self.app.currency.differs.load(Relaxed) {
             return Ok(false);
         }
         let claim_id = Bytes::copy_from_slice(Uuid::new_v4().as_bytes());

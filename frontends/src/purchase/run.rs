@@ -102,7 +102,15 @@ async fn forward(context: &Context, order: &Order, steps: &Steps, purchase: &cus
     let unless_lost = |charge| {
         if context.view.at_least(Store::Product).generation == 0 { charge } else { Charge::Possible }
     };
-    let (reservation, details) = match steps.reserve(purchase, order.quote, cutoff).await {
+    let mut reserved = steps.reserve(purchase, order.quote, cutoff).await;
+    // In a rolling upgrade, the product database may not know quotes yet. A page names the lines and the total too.
+    if matches!(&reserved, Err(Failure::Refused(refusal)) if refusal.code() == Code::Unavailable)
+        && order.expected_lines.is_some()
+        && order.expected_total.is_some()
+    {
+        reserved = steps.reserve(purchase, None, cutoff).await;
+    }
+    let (reservation, details) = match reserved {
         Ok(reserved) => reserved,
         // An earlier run or a finisher released the reservation, but did not record the abort.
         Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseConflict => {

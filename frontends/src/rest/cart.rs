@@ -283,7 +283,7 @@ fn join(cart: customer::Cart, items: Vec<DescribedItem>) -> Cart {
     let amounts = shown.iter().map(|(line, _)| line.price_cents.saturating_mul(line.quantity.into()));
     let total = Cents(amounts.fold(0, u64::saturating_add)).to_string();
     let quote = Quote {
-        saved_version: if shown.is_empty() { 0 } else { cart.saved_version },
+        saved_version: cart.copied_version,
         terms: quote::terms(shown.iter().map(|(line, _)| *line)),
     };
     let lines = shown.into_iter().map(|(line, available)| CartLine {
@@ -307,7 +307,8 @@ mod tests {
     fn a_removed_item_stays_in_the_cart_but_not_in_the_total() {
         let id = |number| Some(ItemId { category: 3, number });
         let line = |number, quantity| customer::CartLine { item: id(number), quantity };
-        let cart = customer::Cart { lines: vec![line(1, 2), line(2, 5)], saved_version: 4 };
+        let cart =
+            customer::Cart { lines: vec![line(1, 2), line(2, 5)], saved_version: 4, copied_version: 3 };
         let lamp = product::Item {
             id: id(1),
             name: "Lamp".into(),
@@ -316,7 +317,7 @@ mod tests {
             ..Default::default()
         };
         let shown = join(cart, vec![DescribedItem { item: Some(lamp), ..Default::default() }]);
-        assert!(shown.quote.starts_with("4-"));
+        assert!(shown.quote.starts_with("3-"));
         assert_eq!(
             serde_json::to_value(&shown).unwrap(),
             serde_json::json!({

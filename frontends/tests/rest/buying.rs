@@ -63,14 +63,12 @@ async fn cart_changes_are_bounded_by_stock_and_contents() {
     let cluster = shared();
     let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
     let item = seller.sell(lamp(category())).await;
-    assert_eq!(
-        buyer.api.get("/cart").await.ok(200),
-        json!({"lines": [], "total": "0.00", "saved_version": 0})
-    );
+    let empty = buyer.api.get("/cart").await.ok(200);
+    assert_eq!(empty, json!({"lines": [], "total": "0.00", "saved_version": 0, "quote": empty["quote"]}));
     buyer.add_to_cart(&item, 4).await;
     let cart = buyer.add_to_cart(&item, 6).await;
-    let line = json!({"item_id": item, "name": "Lamp", "price": "12.50", "quantity": 10, "available": 10});
-    assert_eq!(cart, json!({"lines": [line], "total": "125.00", "saved_version": 0}));
+    let line = json!({"item_id": item, "name": "Lamp", "price": "12.50", "quantity": 10, "available": 10, "condition": "new"});
+    assert_eq!(cart, json!({"lines": [line], "total": "125.00", "saved_version": 0, "quote": cart["quote"]}));
     let one_more = json!({"item_id": item, "quantity": 1});
     buyer.api.post("/cart/items", one_more).await.problem(409, "insufficient_stock");
     let huge = json!({"item_id": item, "quantity": 3_000_000_000_u32});
@@ -108,9 +106,9 @@ async fn a_cart_is_current_though_it_changed_since_this_frontend_saw_it() {
     reprice.send().await.ok(200);
     seller.api.delete(&format!("/items/{withdrawn}")).await.ok(204);
     let lines = json!([
-        {"item_id": repriced, "name": "Lamp", "price": "2.00", "quantity": 1, "available": 10},
+        {"item_id": repriced, "name": "Lamp", "price": "2.00", "quantity": 1, "available": 10, "condition": "new"},
         {"item_id": withdrawn, "name": "(no longer available)", "price": "0.00", "quantity": 1, "available": 0},
-        {"item_id": added, "name": "Lamp", "price": "12.50", "quantity": 2, "available": 10},
+        {"item_id": added, "name": "Lamp", "price": "12.50", "quantity": 2, "available": 10, "condition": "new"},
     ]);
     let cart = buyer.api.get("/cart").await.ok(200);
     assert_eq!((&cart["lines"], &cart["total"]), (&lines, &json!("27.00")));

@@ -1,10 +1,12 @@
 //! A purchase that expects the cart that was shown.
 
+use std::sync::Arc;
+
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use crate::api::{User, card, category, lamp};
-use crate::cluster::shared;
+use crate::cluster::{Cluster, Shape, shared};
 
 /// A buyer with one unit each of two lamps that cost the same, and a third such lamp.
 async fn with_cart() -> (User, [String; 3]) {
@@ -150,7 +152,30 @@ async fn of_devices_with_one_quote_one_buys_if_the_cart_was_saved() {
     let (other, payment) = (buyer.log_in().await, quoted(&buyer).await);
     buyer.api.post("/purchases", payment.clone()).await.ok(201);
     other.api.post("/purchases", payment).await.problem(409, "saved_cart_conflict");
+    // Neither a first look after the purchase nor a further line makes the copy new.
+    other.add_to_cart(&item, 1).await;
+    other.api.post("/purchases", quoted(&other).await).await.problem(409, "saved_cart_conflict");
     assert_eq!(purchases(&buyer).await, 3);
+
+    other.api.delete(&format!("/cart/items/{item}")).await.ok(200);
+    other.add_to_cart(&item, 1).await;
+    other.api.post("/purchases", quoted(&other).await).await.ok(201);
+}
+
+#[tokio::test]
+async fn before_the_databases_know_quotes_only_the_named_parts_of_a_cart_are_checked() {
+    let cluster = Arc::new(Cluster::start(Shape { max_cluster_version: Some(12), ..Shape::SMALL }));
+    let (seller, buyer) = (User::seller(&cluster).await, User::buyer(&cluster).await);
+    let item = seller.sell(lamp(category())).await;
+    let quote = buyer.add_to_cart(&item, 1).await["quote"].clone();
+    let bare = json!({"card": card()["card"], "quote": quote});
+    buyer.api.post("/purchases", bare).await.problem(503, "unavailable");
+    let mut payment = payment_for_shown_cart(&buyer).await;
+    payment["quote"] = quote;
+    let mut stale = payment.clone();
+    stale["expected_total"] = json!("1.00");
+    buyer.api.post("/purchases", stale).await.problem(409, "price_changed");
+    buyer.api.post("/purchases", payment).await.ok(201);
 }
 
 #[tokio::test]

@@ -281,7 +281,7 @@ async fn a_shop_takes_another_currency_only_until_it_has_an_item() {
     restart_in("EUR");
     cluster.wait_for(&format!("{}/readyz", cluster.buyers[1]));
     let order = Order::place(&cluster).await;
-    let other = order.buyer.api.at(&cluster.buyers[1]);
+    let other = order.buyer.api.at(&cluster.buyers[1]).over_new_connections();
     restart_in("JPY");
     cluster.wait_for(&format!("{}/healthz", cluster.buyers[1]));
     let refusal = other.get("/purchases").await;

@@ -18,10 +18,12 @@ const OTHER_CART =
   "An interrupted payment was for the order shown here, and your cart has changed since. Enter the same address and card to finish it, or start a new payment.";
 const RECOVERED = "Your interrupted payment went through. Check your orders before you pay for this cart.";
 
+const CHANGED = "your cart changed after this page showed it. Nothing was charged. Check it, and pay again";
 /** Why the buyer is asked again, by the API's code. @type {Record<string, string>} */
 const CHANGES = {
   insufficient_stock: "an item was out of stock, and is back now. Nothing was charged. Pay again",
-  price_changed: "your cart changed after this page showed it. Nothing was charged. Check it, and pay again",
+  cart_changed: CHANGED,
+  price_changed: CHANGED,
   saved_cart_conflict:
     "this cart was changed or paid for in another tab or on another device. Nothing was charged here. Check your orders before you pay again",
 };

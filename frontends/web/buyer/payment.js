@@ -26,6 +26,17 @@ const spell = ({ total, lines }) =>
 export const isFor = (cart, order) => spell(cart) === spell(order);
 
 /**
+ * The page merges carts itself, so it names the saved version. The total and the lines hold in a rolling upgrade too.
+ * @param {Cart} cart
+ */
+const expecting = ({ quote, total, lines, saved_version }) => ({
+  quote,
+  expected_total: total,
+  expected_lines: lines.map(({ item_id, quantity }) => ({ item_id, quantity })),
+  expected_saved_version: saved_version,
+});
+
+/**
  * Resolves with nothing, and sends nothing, if another tab has begun a payment that expects something else.
  * @type {(card: object, ship_to: Address, shown: Cart) => Promise<Purchase | undefined>}
  */
@@ -36,10 +47,15 @@ export async function pay(card, ship_to, shown) {
   // Another tab may have begun meanwhile.
   const earlier = before ?? stored.get();
   const payment = earlier ?? { cart: shown, key: newKey(), previousId };
-  if (payment.cart.quote !== shown.quote) return undefined;
+  if (payment.cart.quote !== shown.quote || !isFor(payment.cart, shown)) return undefined;
   stored.set({ ...payment, sentAt: Date.now() });
   try {
-    const purchase = await call("POST", "/purchases", { card, ship_to, quote: shown.quote }, payment.key);
+    const purchase = await call(
+      "POST",
+      "/purchases",
+      { card, ship_to, ...expecting(payment.cart) },
+      payment.key,
+    );
     stored.clear();
     return purchase;
   } catch (error) {

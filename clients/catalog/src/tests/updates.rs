@@ -121,7 +121,7 @@ fn an_export_has_only_the_details_in_use() {
     let csv = export(&listed(&format!("{HEADER},sku\nMug,7,,new,5,2,=A1")));
     let (start, time) = csv.split_once(" at ").unwrap();
     assert_eq!(
-        start,
+        start.split_once(" of ").unwrap().0,
         format!("{HEADER},item_id,sku,exported_stock\n\"Mug\",7,\"\",new,5.00,2,'7-1,\"'=A1\",2")
     );
     assert!(humantime::parse_rfc3339(time.trim_end()).is_ok());
@@ -146,6 +146,40 @@ fn an_export_does_not_put_sold_units_on_sale_again() {
         let updates = update(&csv.replace("40.00", "35"), &sold_out).0;
         assert_eq!(updates, [Update { price: Some(Cents(3500)), ..of(2, "7-1") }]);
     }
+}
+
+#[test]
+fn an_export_does_not_undo_a_later_edit() {
+    let (csv, mut listed) = chairs(3);
+    listed[0].1.price = Cents(6000);
+    let (updates, import) = update(&csv.replace("40.00,3", "40.00,5"), &listed);
+    assert_eq!((updates[0].has_edits(), updates[0].restock.as_ref().unwrap().delta), (false, 2));
+    assert_noted(&import, "Edited since this export");
+    let (updates, mut import) = update(&csv.replace("Chair", "Seat"), &listed);
+    assert!(updates.is_empty() && problems(&mut import)[0].contains("7-1 was edited since this export"));
+    let (updates, import) = update(&csv.replace("40.00", "60"), &listed);
+    assert_eq!((updates.len(), import.problem_count()), (0, 0), "a second run");
+}
+
+#[test]
+fn a_draft_removes_no_item_that_it_may_not_mean() {
+    let listed = listed("Title,SKU,Price,Qty\nMug,M,5,2\nJug,,5,2");
+    for (rows, problem) in
+        [("Mug,M,x,active\nMug,M,5,draft", "7-1 stays on sale"), ("Jug,X,5,draft", "like 7-2")]
+    {
+        let options = options(|it| (it.update, it.skip_invalid) = (true, true));
+        let mut import =
+            Import::read(format!("Title,SKU,Price,Status\n{rows}").as_bytes(), &options).unwrap();
+        assert_eq!(import.take_updates(&listed), []);
+        assert!(problems(&mut import).concat().contains(problem), "{rows}");
+    }
+}
+
+#[test]
+fn a_copied_row_does_not_list_its_sku_again_under_the_same_id() {
+    let file = |id| format!("item_id,Title,SKU,Price,Qty\n7-1,Mug,M,5,2\n{id},Mug,M,6,2");
+    assert!(refusal(&file("7-1"), &ImportOptions::default()).contains("row 2 has this SKU too"));
+    assert_eq!(read(&file("7-2")).problem_count(), 0);
 }
 
 #[test]
@@ -180,7 +214,7 @@ fn no_corruption_of_an_export_panics_in_an_update() {
     let (mut random, (csv, listed)) = (StdRng::seed_from_u64(1), chairs(1));
     for _ in 0..500 {
         let mut bytes = csv.replace("40.00,3", "40.00,5").into_bytes();
-        bytes[csv.len() - random.random_range(1..32)] = *b"0199-:.Z \xc3".choose(&mut random).unwrap();
+        bytes[csv.len() - random.random_range(1..44)] = *b"0199-:.Z \xc3".choose(&mut random).unwrap();
         Import::read(&bytes, &options(|it| it.update = true)).unwrap().take_updates(&listed);
     }
 }

@@ -76,16 +76,20 @@ pub async fn update(client: &SellerClient, updates: &mut [Update]) -> Result<(),
 async fn restock(client: &SellerClient, id: ItemId, change: &Restock) -> Result<u64, Error> {
     // A replacement is planned against the stock, so a rerun finds nothing to do, and needs no key.
     let Some(key) = &change.key else { return Ok(client.update_units(id, change.delta).await?.quantity) };
-    match client.with_key(key).update_units(id, change.delta).await {
-        Err(error) if error.code() == Some("insufficient_stock") => {}
-        outcome => return Ok(outcome?.quantity),
+    let mut outcome = client.with_key(key).update_units(id, change.delta).await;
+    // Some of the units to take away were sold, so the rest goes. Even a rest of 0 uses up its key, for the next run.
+    for round in 0..ROUNDS_MAX {
+        if !outcome.as_ref().is_err_and(|error| error.code() == Some("insufficient_stock")) {
+            break;
+        }
+        let left = if round == 0 { change.listed } else { client.own_item(id).await?.item.quantity };
+        let rest = change.delta.max(-left.cast_signed());
+        outcome = client.with_key(format!("{key}.{round}")).update_units(id, rest).await;
+        if outcome.as_ref().is_err_and(|error| error.code() == Some("idempotency_key_reused")) {
+            return Ok(change.listed);
+        }
     }
-    // Some of the units to take away were sold, so the rest goes.
-    if change.listed == 0 {
-        return Ok(0);
-    }
-    let rest = change.delta.max(-change.listed.cast_signed());
-    Ok(client.with_key(format!("{key}.rest")).update_units(id, rest).await?.quantity)
+    Ok(outcome?.quantity)
 }
 
 async fn edit(client: &SellerClient, update: Update) -> Result<(), CliError> {

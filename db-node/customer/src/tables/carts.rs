@@ -75,11 +75,14 @@ pub(crate) struct Carts {
     pub(crate) saved: Table<u64, SavedCart>,
     /// The purchases in flight that expected a version of the saved cart, and use it up if they complete.
     pub(crate) locks: Table<PurchaseKey, ()>,
+    /// The sessions whose lines another session may have too, and buy.
+    pub(crate) copies: Table<TokenHash, ()>,
 }
 
 impl Carts {
-    pub(crate) fn new(active: TableId, saved: TableId, locks: TableId) -> Self {
-        Carts { active: Table::new(active), saved: Table::new(saved), locks: Table::new(locks) }
+    pub(crate) fn new(active: TableId, saved: TableId, locks: TableId, copies: TableId) -> Self {
+        let (locks, copies) = (Table::new(locks), Table::new(copies));
+        Carts { active: Table::new(active), saved: Table::new(saved), locks, copies }
     }
 
     pub(crate) fn saved_version(&self, buyer_id: u64) -> u64 {
@@ -94,6 +97,11 @@ impl Carts {
 
     pub(crate) fn drop_active(&mut self, token: &TokenHash) {
         self.active.remove(token);
+        self.copies.remove(token);
+    }
+
+    pub(crate) fn has_lines(&self, token: &TokenHash) -> bool {
+        self.active.get(token).is_some_and(|cart| !cart.lines.0.is_empty())
     }
 
     pub(crate) fn active_lines(&self, token: &TokenHash) -> Lines {
@@ -101,6 +109,9 @@ impl Carts {
     }
 
     pub(crate) fn set_active(&mut self, token: &TokenHash, item: ItemKey, quantity: u32) {
+        if !self.has_lines(token) {
+            self.copies.remove(token);
+        }
         self.active.update(token, |cart| cart.lines.set(item, quantity));
     }
 
@@ -150,13 +161,16 @@ impl Carts {
     }
 
     pub(crate) fn to_wire(&self, token: &TokenHash, buyer_id: u64) -> Cart {
-        let lines = self.active.get(token).map(|cart| cart.lines.to_wire()).unwrap_or_default();
-        Cart { lines, saved_version: self.saved_version(buyer_id) }
+        let cart = self.active.get(token);
+        let lines = cart.map(|cart| cart.lines.to_wire()).unwrap_or_default();
+        let copy = cart.filter(|_| !lines.is_empty() && self.copies.contains_key(token));
+        let copied_version = copy.map_or(0, |cart| cart.seen_version);
+        Cart { lines, saved_version: self.saved_version(buyer_id), copied_version }
     }
 
     pub(crate) fn saved_to_wire(&self, buyer_id: u64) -> Cart {
         let lines = self.saved.get(&buyer_id).map(|cart| cart.lines.to_wire()).unwrap_or_default();
-        Cart { lines, saved_version: self.saved_version(buyer_id) }
+        Cart { lines, saved_version: self.saved_version(buyer_id), copied_version: 0 }
     }
 
     pub(crate) fn load_active(&mut self, record: &Record) -> Result<(), CorruptRecord> {

@@ -354,7 +354,7 @@ impl Model {
         let lines =
             session.lines.iter().map(|(item, quantity)| CartLine { item: Some(*item), quantity: *quantity });
         let saved_version = self.saved.get(&session.user).map_or(0, |(version, _)| *version);
-        Body::Cart(Cart { lines: lines.collect(), saved_version })
+        Body::Cart(Cart { lines: lines.collect(), saved_version, copied_version: 0 })
     }
 
     fn add(&mut self, command: &AddToCart) -> Outcome {

@@ -107,9 +107,9 @@ impl Shop {
         refusal
     }
 
-    /// All records except the deduplication table.
+    /// All records except those of the deduplication table, which has its accounts in a table of the system.
     fn items_and_books(&self) -> Vec<Record> {
-        self.db.records().filter(|record| record.key[0] != 7).collect()
+        self.db.records().filter(|record| ![7, 0xf4].contains(&record.key[0])).collect()
     }
 
     pub fn register(&mut self, item: RegisterItem) -> ItemRegistered {
