@@ -19,9 +19,14 @@ impl Amount {
         Ok(Amount(text.to_owned()))
     }
 
+    /// The value if it has no sign, and its marks mean the same in every currency.
+    pub fn plain(&self) -> Option<Cents> {
+        price(&self.0).ok().filter(|_| currency::sign(&self.0).is_none())
+    }
+
     /// The value if every shop reads the same: a plain whole number.
     pub fn in_any_shop(&self) -> Option<Cents> {
-        price(&self.0).ok().filter(|it| it.0.is_multiple_of(100) && currency::sign(&self.0).is_none())
+        self.plain().filter(|it| it.0.is_multiple_of(100))
     }
 
     /// Refuses the sign of another currency, and a fraction that this one does not have.

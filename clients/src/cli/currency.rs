@@ -34,10 +34,13 @@ pub(super) async fn amount<R: Role>(client: &Client<R>, typed: &Amount) -> Resul
     amount.map_err(|why| CliError::Local(format!("invalid amount: {why}")))
 }
 
-pub(super) async fn if_given<R: Role>(
+/// Reads an amount that is only compared with prices. It may have a fraction in any shop, as earlier prices do.
+pub(super) async fn to_compare<R: Role>(
     client: &Client<R>,
     typed: &Option<Amount>,
 ) -> Result<Option<Cents>, CliError> {
-    let Some(typed) = typed else { return Ok(None) };
-    amount(client, typed).await.map(Some)
+    match typed {
+        Some(typed) if typed.plain().is_none() => amount(client, typed).await.map(Some),
+        _ => Ok(typed.as_ref().and_then(Amount::plain)),
+    }
 }

@@ -67,7 +67,10 @@ impl PaymentArguments {
     }
 
     pub(super) async fn expected(&self, client: &BuyerClient) -> Result<Expected, CliError> {
-        Ok(Expected { total: currency::if_given(client, &self.expected_total).await?, ..Expected::default() })
+        Ok(Expected {
+            total: currency::to_compare(client, &self.expected_total).await?,
+            ..Expected::default()
+        })
     }
 
     pub(super) fn card(self) -> Result<Card, CliError> {

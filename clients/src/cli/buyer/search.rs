@@ -52,8 +52,8 @@ pub(super) async fn search(client: &BuyerClient, arguments: &SearchArguments) ->
         items(&found, next.as_deref(), client.currency())
     };
     let SearchArguments { category, condition, sort, .. } = *arguments;
-    let min_price = currency::if_given(client, &arguments.min_price).await?;
-    let max_price = currency::if_given(client, &arguments.max_price).await?;
+    let min_price = currency::to_compare(client, &arguments.min_price).await?;
+    let max_price = currency::to_compare(client, &arguments.max_price).await?;
     let fetch = async |text: &str, keywords: &[String]| {
         let page = async |page| {
             let within = Search { category, keywords: keywords.to_vec(), page };
