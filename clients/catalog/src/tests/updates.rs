@@ -179,7 +179,7 @@ fn a_draft_removes_no_item_that_it_may_not_mean() {
 fn a_copied_row_does_not_list_its_sku_again_under_the_same_id() {
     let file = |id| format!("item_id,Title,SKU,Price,Qty\n7-1,Mug,M,5,2\n{id},Mug,M,6,2");
     assert!(refusal(&file("7-1"), &ImportOptions::default()).contains("row 2 has this SKU too"));
-    assert_eq!(read(&file("7-2")).problem_count(), 0);
+    assert_eq!(read(file("7-2")).problem_count(), 0);
 }
 
 #[test]
