@@ -116,7 +116,7 @@ async fn a_cart_is_current_though_it_changed_since_this_frontend_saw_it() {
     // None of the items that this frontend saw is left.
     elsewhere.delete("/cart").await.ok(204);
     elsewhere.post("/cart/items", json!({"item_id": dropped, "quantity": 3})).await.ok(200);
-    let line = json!({"item_id": dropped, "name": "Lamp", "price": "12.50", "quantity": 3, "available": 10});
+    let line = json!({"item_id": dropped, "name": "Lamp", "price": "12.50", "quantity": 3, "available": 10, "condition": "new"});
     let cart = buyer.api.get("/cart").await.ok(200);
     assert_eq!((&cart["lines"], &cart["total"]), (&json!([line]), &json!("37.50")));
 }
