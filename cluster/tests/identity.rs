@@ -123,6 +123,24 @@ async fn an_emptied_customer_database_serves_nobody_and_then_reuses_no_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_the_currency_that_a_frontend_must_have() {
+    let shop = Shop::open(1, 1).await;
+    let (path, mut file) = (shop.file.data.join("cluster.toml"), shop.file.clone());
+    let own = fs::read_to_string(&path).unwrap();
+    file.shop.currency = agora_proto::Currency::from_code("EUR").unwrap();
+    fs::write(&path, file.to_toml().unwrap()).unwrap();
+    shop.run("kill buyer-1", 0, "");
+    restart_unready("buyer-1", &shop.file.data);
+    until("the status names it", || {
+        status_of("buyer-1", &shop.file.data)["not_ready_because"].to_string().contains("are in USD")
+    });
+    fs::write(&path, own).unwrap();
+    shop.run("kill buyer-1", 0, "");
+    restart("buyer-1", &shop.file.data);
+    shop.until_health(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_product_database_serves_nobody_and_then_reuses_no_id() {
     let mut shop = Shop::open(1, 3).await;
     shop.buyer.add_to_cart(shop.lamp, 1).await.unwrap();

@@ -462,7 +462,11 @@ impl Prober {
     async fn ask_http(&self, role: Role, address: &HostPort, path: &str) -> Result<(), ProbeError> {
         Err(ProbeError::Failed(match self.get(role, address, path).await {
             Ok(answer) if answer.status().is_success() => return Ok(()),
-            Ok(answer) => format!("/{path} returned {}", answer.status()),
+            Ok(answer) => {
+                let (status, problem) = (answer.status(), answer.json::<serde_json::Value>().await);
+                let detail = problem.ok().and_then(|it| Some(it["detail"].as_str()?.to_owned()));
+                detail.unwrap_or_else(|| format!("/{path} returned {status}"))
+            }
             Err(error) if error.is_timeout() => return Err(ProbeError::Late(PROBE_TIMEOUT)),
             Err(error) => {
                 io_cause(&error).unwrap_or_else(|| anyhow::Error::new(error).root_cause().to_string())
