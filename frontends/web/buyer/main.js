@@ -1,5 +1,6 @@
 import { publicCatalog } from "../api/settings.js";
 import { toast } from "../ui/messages.js";
+import { ownAccount } from "../ui/own-account.js";
 import { start } from "../ui/shell.js";
 import { cart } from "./cart.js";
 import { cartCount, showCount, updateCount } from "./cart-count.js";
@@ -14,8 +15,8 @@ observer.shortened = () => toast("Some of what you added in another browser is n
 
 start({
   role: "buyer",
-  views: { "": search, item, cart, checkout, orders },
+  views: { "": search, item, cart, checkout, orders, account: ownAccount("buyer") },
   publicViews: publicCatalog ? ["", "item"] : [],
-  tabs: { "": ["Browse"], cart: ["Cart", cartCount], orders: ["Orders"] },
+  tabs: { "": ["Browse"], cart: ["Cart", cartCount], orders: ["Orders"], account: ["Account"] },
   onRender: updateCount,
 });

@@ -1,3 +1,4 @@
+import { ownAccount } from "../ui/own-account.js";
 import { start } from "../ui/shell.js";
 import { importer } from "./import.js";
 import { items } from "./items.js";
@@ -5,6 +6,6 @@ import { sales } from "./sales.js";
 
 start({
   role: "seller",
-  views: { "": items, import: importer, sales },
-  tabs: { "": ["Items"], import: ["Import"], sales: ["Sales"] },
+  views: { "": items, import: importer, sales, account: ownAccount("seller") },
+  tabs: { "": ["Items"], import: ["Import"], sales: ["Sales"], account: ["Account"] },
 });
