@@ -18,8 +18,14 @@ function unlessRefused(access) {
 /** Whether tabs can share anything. A browser that blocks local storage also refuses locks. */
 export const isShared = Boolean(unlessRefused(() => localStorage));
 
-// A browser may limit how often the entry is replaced.
-const saveInTab = () => unlessRefused(() => history.replaceState({ inTab }, ""));
+/**
+ * Adds to the state of the current history entry. A browser may limit how often that is replaced.
+ * @param {object} state
+ */
+export const saveInEntry = (state) =>
+  unlessRefused(() => history.replaceState({ ...history.state, ...state }, ""));
+
+const saveInTab = () => saveInEntry({ inTab });
 // Each view has an entry of its own, which is new or out of date.
 addEventListener("popstate", () => (inTab.size || history.state) && saveInTab());
 

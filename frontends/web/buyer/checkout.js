@@ -5,6 +5,7 @@ import { button, field, form, submit } from "../ui/form.js";
 import { money, nameOf } from "../ui/format.js";
 import { alertBox, toast } from "../ui/messages.js";
 import { go, refresh } from "../ui/router.js";
+import { discardWork } from "../ui/shell.js";
 import { expiry } from "../ui/typed.js";
 import { addressFields, readAddress } from "./address.js";
 import { emptyCart, SHORT } from "./cart.js";
@@ -29,7 +30,10 @@ const CHANGES = {
 };
 
 /** @param {Purchase} purchase */
-const showReceipt = (purchase) => go("orders", { placed: purchase.purchase_id });
+function showReceipt(purchase) {
+  discardWork();
+  go("orders", { placed: purchase.purchase_id });
+}
 
 /** @type {import("../ui/router.js").View} */
 export async function checkout() {

@@ -17,9 +17,12 @@ import { itemLink } from "./parts.js";
 const CONDITIONS = { "": "Any", new: "New", used: "Used" };
 const BY_NUMBER = "number";
 const SORTS = { "": "Best match", price: "Lowest price", "-price": "Highest price" };
+/** The API refuses any other, such as those that a newsletter adds to a link. */
+const PARAMETERS = ["q", "category", "keyword", "sort", "condition", "min_price", "max_price", "cursor"];
 
 /** @type {import("../ui/router.js").View} */
-export async function search(query) {
+export async function search(linked) {
+  const query = Object.fromEntries(Object.entries(linked).filter(([name]) => PARAMETERS.includes(name)));
   const [named, found] = await Promise.all([categories(), results(query)]);
   return [title("Browse"), filters(query, named), ...found];
 }

@@ -1,7 +1,7 @@
 // The frame around the views: navigation, the sign-in gate and the keyboard focus.
 //
 // Loading a view keeps the user's work in progress: the open dialogs, and the fields that they typed in. Only going
-// elsewhere, or a change of user, discards it.
+// elsewhere, or a change of user, discards it. A delivery address also survives going elsewhere, in memory only.
 
 /**
  * @import {Child} from "./dom.js"
@@ -15,6 +15,7 @@ import { box, h, link, title } from "./dom.js";
 import { guardDoubleClicks } from "./double-click.js";
 import { button } from "./form.js";
 import { alertBox, explain, toast, toasts } from "./messages.js";
+import { savePlace } from "./place.js";
 import { href, refresh, route } from "./router.js";
 
 /**
@@ -29,7 +30,7 @@ import { href, refresh, route } from "./router.js";
 const header = h("header");
 const view = box("");
 const main = h("main", {}, view);
-/** @type {Map<string, HTMLElement>} The view's fields that the user typed in, by name. */
+/** @type {Map<string, HTMLInputElement | HTMLTextAreaElement>} The view's fields that the user typed in, by name. */
 const typed = new Map();
 let rendering = new AbortController();
 /** @type {number | undefined} The user for whom the view was loaded. */
@@ -52,9 +53,11 @@ export function start(app) {
       typed.set(target.name, target);
   };
   addEventListener("hashchange", () => {
+    const address = [...typed].filter(([, field]) => field.autocomplete.startsWith("shipping"));
     discardWork();
+    for (const [name, field] of address) typed.set(name, Object.assign(field, { ariaInvalid: null }));
     toasts.replaceChildren();
-    render(app).then(() => scrollTo(0, 0));
+    render(app);
   });
   addEventListener("refresh", () => render(app));
   addEventListener("sessionneeded", async () => {
@@ -68,7 +71,7 @@ export function start(app) {
   render(app);
 }
 
-function discardWork() {
+export function discardWork() {
   typed.clear();
   for (const dialog of main.querySelectorAll("dialog")) dialog.remove();
 }
@@ -98,6 +101,7 @@ async function render(app) {
   if (left.aborted) return;
   if (!isSignedIn()) noteViewer();
   const focused = /** @type {HTMLElement} */ (document.activeElement);
+  const restorePlace = savePlace(view);
   view.replaceChildren(box("stack", ...content));
   for (const [name, field] of typed) view.querySelector(`[name="${name}"]`)?.replaceWith(field);
   main.ariaBusy = null;
@@ -105,6 +109,7 @@ async function render(app) {
   document.title = `${heading?.textContent} · Agora`;
   const successor = main.contains(focused) ? focused : document.getElementById(focused.id);
   (successor ?? heading)?.focus({ preventScroll: true });
+  restorePlace();
   app.onRender?.();
 }
 
