@@ -1,92 +1,127 @@
-/** @import {Rating, Sale} from "../api/types.js" */
-import { call, list } from "../api/client.js";
+/**
+ * @import {Rating, Sale} from "../api/types.js"
+ * @import {Part} from "../ui/live.js"
+ * @import {Backlog, Page} from "./orders.js"
+ */
+import { call } from "../api/client.js";
 import { followEvents } from "../api/events.js";
-import { codeOf } from "../api/problem.js";
+import { codeOf, Problem } from "../api/problem.js";
 import { ask } from "../ui/dialog.js";
-import { box, empty, h, hint, title } from "../ui/dom.js";
-import { button, checkbox, field } from "../ui/form.js";
+import { box, empty, h, hint, link, title } from "../ui/dom.js";
+import { button, checkbox, field, form, submit } from "../ui/form.js";
 import { money, nameOf, plural } from "../ui/format.js";
 import { pager } from "../ui/lists.js";
 import { LiveList } from "../ui/live.js";
 import { changeLine, lineFacts, lineStatus, orderHeading, shipTo } from "../ui/order.js";
 import { picture } from "../ui/picture.js";
-import { href } from "../ui/router.js";
+import { go, href } from "../ui/router.js";
+import { LINES_MAX, purchaseId, readBacklog, readOrders, units } from "./orders.js";
 
 const FILTERS = { "": "All", paid: "To ship" };
 const PAGE_LINES = 50;
-const PAGE_LINES_MAX = 100;
-
-/** @typedef {{entries: Sale[], cursor: string}} Page */
 
 /** @type {import("../ui/router.js").View} */
-export async function sales({ cursor = "", status = "" }, left) {
-  /** @type {(limit: number) => Promise<[Page, Rating]>} */
-  const read = (limit) =>
-    Promise.all([list("sales", { cursor, status, limit: String(limit) }), call("GET", "/rating")]);
+export async function sales({ cursor = "", status = "", order: purchase_id = "" }, left) {
+  const query = { cursor, status, purchase_id };
+  /** @type {(limit: number) => Promise<[Page, Rating, Backlog]>} */
+  const read = (limit) => Promise.all([readOrders(query, limit), call("GET", "/rating"), readBacklog()]);
   const content = new LiveList();
   const news = h("p", { className: "spoken", role: "status" });
   let limit = PAGE_LINES;
-  content.show(parts(...(await read(limit)), status));
+  content.show(parts(...(await read(limit)), query));
 
   followEvents(async (events, stopped) => {
     const paid = events.filter(({ type }) => type === "sale.paid");
     // The first page grows, so that new lines do not push out those that the seller is reading.
-    const grown = cursor ? limit : Math.min(limit + paid.length, PAGE_LINES_MAX);
-    const [page, rating] = await read(grown);
+    const grown = cursor ? limit : Math.min(limit + paid.length, LINES_MAX);
+    const [page, rating, backlog] = await read(grown);
     if (stopped.aborted) return "unsettled";
     limit = grown;
-    const hasChanged = content.show(parts(page, rating, status));
+    const hasChanged = content.show(parts(page, rating, backlog, query));
     const orders = new Set(paid.map(({ purchase_id }) => purchase_id)).size;
     if (orders || hasChanged) news.replaceChildren(orders ? plural(orders, "new order") : "Sales updated");
     // No event tells that a refund has reached the bank.
     return page.entries.some(({ refund_pending }) => refund_pending) ? "unsettled" : "settled";
   }, left);
 
-  const filters = Object.entries(FILTERS).map(([value, text]) =>
-    h("a", { href: href("sales", { status: value }), ariaCurrent: value === status ? "true" : null }, text),
-  );
-  return [title("Sales", news, box("segments", ...filters)), content.element];
+  const filters = Object.entries(FILTERS).map(([value, text]) => {
+    const ariaCurrent = value === status && !purchase_id ? "true" : null;
+    return h("a", { href: href("sales", { status: value }), ariaCurrent }, text);
+  });
+  return [title("Sales", news, box("segments", ...filters)), finder(purchase_id), content.element];
 }
 
-/** @type {(page: Page, rating: Rating, status: string) => import("../ui/live.js").Part[]} */
-function parts({ entries, cursor }, rating, status) {
+/** @param {string} value */
+function finder(value) {
+  /** @param {Record<string, string>} values */
+  function find(values) {
+    const order = purchaseId(values.order);
+    const detail =
+      "enter the whole order number, which has 32 letters and digits. The buyer finds it under Orders";
+    if (!order && values.order.trim()) throw new Problem({ code: "", field: "order", detail });
+    go("sales", { order });
+  }
+  const input = field("Order number", "order", { id: "order", type: "search", value, required: false });
+  return form(find, box("search", input, submit("Find")));
+}
+
+/** @type {(page: Page, rating: Rating, backlog: Backlog, query: Record<string, string>) => Part[]} */
+function parts({ entries, cursor }, rating, backlog, { status, purchase_id }) {
   const orders = [...new Set(entries.map(({ purchase_id }) => purchase_id))].map((key) => {
     const lines = entries.filter(({ purchase_id }) => purchase_id === key);
-    return { key, state: lines, build: () => order(lines) };
+    return { key, state: lines, build: () => order(lines, status) };
   });
-  const nothing = {
-    key: "empty",
-    state: "",
-    build: () => empty(status ? "Nothing to ship" : "No sales yet"),
-  };
+  const absence = purchase_id
+    ? "You have no order with this number"
+    : status
+      ? "Nothing to ship"
+      : "No sales yet";
+  const nothing = { key: "empty", state: "", build: () => empty(absence) };
   return [
-    { key: "figures", state: rating, build: () => figures(rating) },
+    { key: "figures", state: [rating, backlog], build: () => figures(rating, backlog) },
     ...(orders.length || cursor ? orders : [nothing]),
     { key: "pager", state: cursor, build: () => pager(cursor) },
   ];
 }
 
-/** @param {Rating} rating */
-function figures({ items_sold, thumbs_up, thumbs_down }) {
-  const cards = Object.entries({ "Units sold": items_sold, Likes: thumbs_up, Dislikes: thumbs_down }).map(
-    ([label, value]) => box("card", hint(label), box("figure", value.toLocaleString("en-US"))),
+/** @type {(rating: Rating, backlog: Backlog) => HTMLElement} */
+function figures({ items_sold, thumbs_up, thumbs_down }, { orders, units, isAll }) {
+  /** @type {(label: string, value: number, suffix?: string) => HTMLElement} */
+  const figure = (label, value, suffix) =>
+    box("card", hint(label), box("figure", value.toLocaleString("en-US"), suffix));
+  return box(
+    "figures",
+    figure("Orders to ship", orders, isAll ? "" : "+"),
+    figure("Units to ship", units, isAll ? "" : "+"),
+    figure("Units sold", items_sold),
+    figure("Likes", thumbs_up),
+    figure("Dislikes", thumbs_down),
   );
-  return box("fields", ...cards);
 }
 
-/** @param {Sale[]} sales of one purchase */
-function order(sales) {
-  const [{ buyer_name, ship_to }] = sales;
+/**
+ * @param {Sale[]} sales of one purchase
+ * @param {string} filter the status that they were chosen by, if any
+ */
+function order(sales, filter) {
+  const [{ purchase_id, buyer_name, ship_to }] = sales;
   const recipient = box(
     "stack",
     box("", hint("Buyer"), buyer_name),
     ship_to ? shipTo(ship_to) : hint("No delivery address"),
   );
+  const unshipped = units(sales.filter(({ status }) => status === "paid"));
+  const extent = box(
+    "row tight",
+    unshipped > 0 && h("strong", {}, `${plural(unshipped, "unit")} left to ship`),
+    filter && hint("Any other lines are hidden."),
+    filter && link(href("sales", { order: purchase_id }), "Whole order", "muted"),
+  );
   return h(
     "article",
     { className: "card stack" },
     orderHeading(sales[0]),
-    box("order", box("stack", ...sales.map(row)), recipient),
+    box("order", box("stack", extent, ...sales.map(row)), recipient),
   );
 }
 

@@ -9,7 +9,11 @@ import { explain } from "./messages.js";
 
 /** @param {Order} order */
 export const orderHeading = ({ purchase_id, at }) =>
-  box("row spread tight", h("h2", {}, date(at)), hint(`Order ${purchase_id.slice(0, 8)}`));
+  box(
+    "row spread tight",
+    h("h2", {}, date(at)),
+    h("p", { className: "muted" }, "Order ", h("span", { className: "id" }, purchase_id)),
+  );
 
 /** @param {OrderLine} line */
 export const lineFacts = ({ quantity, price, sku, item_id }) =>
