@@ -203,7 +203,7 @@ fn a_store_leaves_loopback_only_with_tls_or_on_request() {
     assert!(init("--host db1 --no-tls").insecure && !home.path().join("tls").exists());
     let file = init("--host db1 --host db2 --host db3");
     assert!(file.tls.is_some() && home.path().join("tls/product-1.key").exists());
-    assert!(file.metrics.len() == 21 && file.metrics.values().all(HostPort::is_loopback));
+    assert!(file.metrics.len() == 15 && file.metrics.values().all(HostPort::is_loopback));
 
     // Nothing binds this address: every command refuses before it gets that far.
     let mut file = small_cluster(Path::new("data"));

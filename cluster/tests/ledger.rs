@@ -287,7 +287,7 @@ fn init_replicates_the_ledger_across_three_hosts() {
         let members = file.endpoints(Role::Financial).iter();
         members.map(|it| format!("{} {}", it.name, it.address)).collect::<Vec<_>>().join(", ")
     };
-    assert_eq!(members("init --host a --host b"), "financial a:8000");
+    assert_eq!(members("init --host a --host b"), "financial a:8000, financial-2 b:8001");
     assert_eq!(
         members("init --host a --host b --host c"),
         "financial a:8000, financial-2 b:8001, financial-3 c:8002"

@@ -43,7 +43,8 @@ class Fleet:
         self.desk.shell(documented(INIT).replace("--shop", flags))
         self.file = self.desk.path("/root/cluster.toml")
         # No payment is declined, so that any error is a failure.
-        self.edit("approval_rate = 0.9", "approval_rate = 1.0")
+        self.file.write_text(self.file.read_text().replace("approval_rate = 0.9\n", ""))
+        self.edit("[financial]\n", "[financial]\napproval_rate = 1.0\n")
         for host in ("db1", "db2", "db3"):
             self.boot(host)
         for process in self.processes():
