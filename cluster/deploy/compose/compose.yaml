@@ -51,6 +51,16 @@ services:
       - /tmp
       - {<<: *tls, volume: {subpath: admin}}
       - backups:/var/lib/agora
+  backup:
+    <<: *process
+    entrypoint: [sh, /daily.sh]
+    command: backup /var/lib/agora/backups --keep 14 --config /etc/agora/cluster.toml
+    configs:
+      - {source: cluster, target: /etc/agora/cluster.toml}
+      - {source: daily, target: /daily.sh}
+    volumes:
+      - {<<: *tls, volume: {subpath: admin}}
+      - backups:/var/lib/agora
   customer-1:
     <<: *member
     command: serve customer-1 --config /etc/agora/cluster.toml
@@ -133,6 +143,7 @@ services:
 configs:
   cluster: {file: cluster.toml}
   issue: {file: issue.sh}
+  daily: {file: daily.sh}
   check-volume: {file: ../helm/files/check-volume.sh}
   install-data: {file: ../helm/files/install-data.sh}
 

@@ -98,6 +98,33 @@ def revoke(load: Load) -> None:
     load.survived("a key was revoked and replaced")
 
 
+def back_up_daily(network: Network, load: Load) -> None:
+    directory = network.directory("backups") / "backups"
+
+    def restart() -> None:
+        shell("docker compose stop backup; docker compose up --wait")
+
+    def backups() -> list[Path]:
+        return sorted(directory.glob("agora-*Z.bak"))
+
+    # Its first attempt may have come before the cluster was ready.
+    restart()
+    until("there is a backup", backups)
+    (first,) = backups()
+    restart()
+    load.survived("the backup service restarted")
+    assert backups() == [first]
+    old = [directory / f"agora-202001{day:02}T030000Z.bak" for day in range(1, 14)]
+    for path in old:
+        run("cp", "-p", first, path)
+    run("touch", "--date=25 hours ago", *backups())
+    restart()
+    until("a new backup has replaced the oldest", lambda: backups()[:-1] == [*old[1:], first])
+    typed("docker compose cp backup:/var/lib/agora/backups ~")
+    shell(f"agora restore ~/backups/{backups()[-1].name} --check")
+    load.survived("the backup service backs up once a day, and keeps 14")
+
+
 def restore(network: Network, load: Load) -> None:
     bought = load.finish()
     typed(
@@ -136,6 +163,7 @@ def scenario(network: Network) -> None:
     containers = prepare(network)
     load = start(containers)
     revoke(load)
+    back_up_daily(network, load)
     load.finish()
     lose_a_quorum(containers)
     restore(network, load)

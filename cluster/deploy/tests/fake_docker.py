@@ -55,6 +55,8 @@ def up(services: Manifest) -> None:
 def is_healthy(name: str, service: Manifest) -> bool:
     if not running_pid(name):
         sys.exit(f"{name} exited: {(WORK / f'{name}.log').read_text()[-500:]}")
+    if "healthcheck" not in service:
+        return True
     kind, *check = service["healthcheck"]["test"]
     assert kind == "CMD"
     return subprocess.run([*service["enter"], *check], capture_output=True, check=False).returncode == 0
@@ -100,7 +102,9 @@ def main() -> None:
             os.execvp(command[0], command)
         case "cp":
             name, path = arguments.source.split(":")
-            (arguments.directory / Path(path).name).write_text(run(*services[name]["enter"], "cat", path))
+            pack = [*services[name]["enter"], "tar", "-cC", str(Path(path).parent), Path(path).name]
+            archive = subprocess.run(pack, stdout=subprocess.PIPE, check=True).stdout
+            subprocess.run(["tar", "-xoC", arguments.directory], input=archive, check=True)
 
 
 if __name__ == "__main__":

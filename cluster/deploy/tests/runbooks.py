@@ -2,6 +2,8 @@
 """Runs the manual's runbooks on three machines under systemd, with TLS and while buyers buy. Needs root."""
 
 import argparse
+import csv
+import json
 import os
 from collections.abc import Callable, Sequence
 from contextlib import closing
@@ -9,9 +11,16 @@ from pathlib import Path
 
 import machine
 from fleet import FRONTENDS, GROUPS, TLS, Fleet, Process
-from harness import isolated, refused, until
+from harness import DEPLOY, documented, isolated, refused, run, until
 from load import Load, check_audit
 from network import Network
+
+BACKUPS = "/var/lib/agora-backups"
+CATALOG = """Title,Price,Stock,Category,SKU,Description,Tags
+Mug,8.50,10,Kitchen,0017,"For ""tea"", 0,3 l","clay, blue"
+Vase,24.90,5,Kitchen,V-1,Tall,glass
+Bowl,4.00,7,Kitchen,B-1,,
+"""
 
 
 def certify(fleet: Fleet, process: Process, host: str) -> None:
@@ -37,6 +46,108 @@ def diagnose(fleet: Fleet, load: Load) -> None:
     fleet.wait_healthy()
     fleet.operate("agora status --verify")
     load.survived("metrics on each machine; a stopped node was found and restarted")
+
+
+def back_up_nightly(fleet: Fleet, load: Load) -> str:
+    """Returns the backup that the timer took."""
+    desk = fleet.desk
+    run("cp", *DEPLOY.glob("systemd/agora-backup.*"), desk.path("/etc/systemd/system"))
+    desk.shell("cp cluster.toml /etc/agora")
+    desk.typed("useradd --system agora-admin")
+    desk.typed(f"chown agora-admin {TLS}/admin.key")
+    desk.typed("systemctl enable --now agora-backup.timer")
+    desk.typed("systemctl start agora-backup")
+    assert "03:00:00" in desk.shell("systemctl show agora-backup.timer --property NextElapseUSecRealtime")
+
+    def files() -> list[Path]:
+        return sorted(desk.path(BACKUPS).glob("*.bak"))
+
+    *_, first = files()
+    old = [first.with_name(f"agora-202001{day:02}T030000Z.bak") for day in range(1, 14)]
+    for path in (*old, first.with_name("by-hand.bak")):
+        run("cp", "-p", first, path)
+    load.survived("the backup service ran")
+    # In place of a night.
+    drop_in = desk.path("/etc/systemd/system/agora-backup.timer.d/soon.conf")
+    drop_in.parent.mkdir()
+    drop_in.write_text("[Timer]\nOnActiveSec=1\nAccuracySec=1\n")
+    desk.shell("systemctl daemon-reload; systemctl restart agora-backup.timer")
+    until("the timer's backup has replaced the oldest", lambda: files()[:-2] == [*old[1:], first])
+    *_, latest, by_hand = files()
+    assert by_hand.name == "by-hand.bak"
+    assert desk.shell(f"stat -c %a {BACKUPS} {BACKUPS}/{latest.name}").split() == ["700", "600"]
+    desk.shell("systemctl disable --now agora-backup.timer")
+    load.survived("the timer took a backup, and kept 14")
+    return f"{BACKUPS}/{latest.name}"
+
+
+def sell(fleet: Fleet, seller: str, line: str) -> str:
+    servers = ",".join(f"https://{it.address}" for it in fleet.processes("seller"))
+    settings = f"AGORA_SELLER_SERVERS={servers} AGORA_SELLER_SESSION=/root/{seller}/session"
+    return fleet.desk.shell(f"{settings} AGORA_CA_CERT={TLS}/ca.pem AGORA_PASSWORD=testing1 {line} 2>&1")
+
+
+def table(fleet: Fleet, name: str) -> list[dict[str, str]]:
+    text = fleet.desk.shell(f"agora export {name} --format raw-csv --config cluster.toml")
+    return list(csv.DictReader(text.splitlines(keepends=True)))
+
+
+def undo_an_import(fleet: Fleet, load: Load) -> None:
+    def items() -> dict[str, dict[str, str]]:
+        return {it["item_id"]: it for it in table(fleet, "items")}
+
+    def update(seller: str, rows: str) -> None:
+        fleet.desk.path("/root/update.csv").write_text(rows)
+        sell(fleet, seller, "agora seller import update.csv --update")
+
+    sell(fleet, "other", "agora seller create-account other")
+    for seller in ("seller", "other"):
+        sell(fleet, seller, f"agora seller login {seller}")
+        update(seller, CATALOG)
+    backup = back_up_nightly(fleet, load)
+    # A buyer's purchase fails if a price changes under it.
+    load.finish()
+    last_night = items()
+    update("seller", "item_id,price\n1-1,0.01\n")
+    update("seller", "sku,price,description,tags\n0017,0.09,Wrong,\nV-1,0.25,,wrong\n")
+    update("seller", "sku,title,price,stock,status\nB-1,Bowl,4.00,7,draft\nJ-1,Jug,3.00,2,active\n")
+    update("other", "sku,price\nV-1,30.00\n")
+    load.resume()
+    load.survived("buyers bought at the wrong price")
+    load.finish()
+    wrong, orders = items(), table(fleet, "purchases")
+    (added,), (removed,) = wrong.keys() - last_night.keys(), last_night.keys() - wrong.keys()
+    assert sum(wrong[it] != last_night[it] for it in wrong.keys() - {added}) == 4
+    assert wrong["1-1"]["quantity"] != last_night["1-1"]["quantity"]
+
+    words = {"DIR/agora-TIME.bak": backup}
+    fleet.desk.typed("agora restore DIR/agora-TIME.bak --check", **words)
+    fleet.desk.typed("agora export items --from DIR/agora-TIME.bak > items.csv", **words)
+    undo = "agora seller import items.csv --update --stock keep --skip-invalid"
+    plan = sell(fleet, "seller", documented(f"{undo} --dry-run"))
+    assert all(value in plan for value in ("0.25", "24.90", "Wrong")) and items() == wrong, plan
+    sell(fleet, "seller", documented(undo))
+    seller_id = wrong["1-1"]["seller_id"]
+    expected = wrong | {
+        key: {**item, "quantity": wrong[key]["quantity"]}
+        for key, item in last_night.items()
+        if item["seller_id"] == seller_id and key != removed
+    }
+    assert items() == expected, (items(), expected)
+    assert table(fleet, "purchases") == orders
+    refund_an_order(fleet, orders)
+    load.resume()
+    load.survived("a bad import was undone, and an order at its price refunded")
+
+
+def refund_an_order(fleet: Fleet, orders: list[dict[str, str]]) -> None:
+    account = fleet.operate("agora account buyer USERNAME", USERNAME="buyer0")
+    purchase = next(
+        it["purchase_id"] for it in orders if it["purchase_id"] in account and it["price"] == "0.01"
+    )
+    assert "0.01" in fleet.operate("agora order PURCHASE_ID", PURCHASE_ID=purchase)
+    fleet.operate("agora refund PURCHASE_ID", PURCHASE_ID=f"{purchase} --yes")
+    assert json.loads(fleet.audit())["refunds"] == 1
 
 
 def replace_disks(fleet: Fleet, load: Load) -> None:
@@ -235,6 +346,7 @@ def grow_the_ledger(fleet: Fleet, load: Load) -> None:
 
 STEPS = {
     "diagnose": diagnose,
+    "import": undo_an_import,
     "disks": replace_disks,
     "machines": replace_each_machine,
     "move": move_to_a_new_host,

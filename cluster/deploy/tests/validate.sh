@@ -14,8 +14,10 @@ export KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/cache
 helm lint --strict helm
 promtool test rules monitoring/alerts.test.yaml
 docker-compose -f compose/compose.yaml --profile tools config --quiet
-sed "s|/usr/local/bin/agora|$(command -v agora)|" systemd/agora@.service >"$work/agora@.service"
-systemd-analyze verify --recursive-errors=no "$work/agora@product-1.service"
+for unit in systemd/*; do
+    sed "s|/usr/local/bin/agora|$(command -v agora)|" "$unit" >"$work/${unit#*/}"
+done
+systemd-analyze verify --recursive-errors=no "$work"/agora{@product-1.service,-backup.service,-backup.timer}
 
 token=$(openssl rand -hex 16)
 echo "$token,admin,admin,system:masters" >"$work/tokens"
