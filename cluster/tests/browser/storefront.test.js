@@ -373,7 +373,8 @@ test("the sales page follows orders without disturbing the seller, and polls onl
   await setHidden(false);
   await restart;
   await card(missed).waitFor();
-  assert.deepEqual(await texts(page, ".alert"), []);
+  // The order finder's alert, which is empty, is the only one.
+  assert.deepEqual(await texts(page, ".alert"), [""]);
 
   await polling(1);
   await follow(page, "Items");
