@@ -329,6 +329,16 @@ test("an import checks the whole file first, and a rerun doubles nothing", async
   );
 });
 
+test("a file that a proxy refuses for its size is explained", async (t) => {
+  const page = await openPage(t, browser, `${shop.urls.seller[0]}/#/import`);
+  await signIn(page, await shop.user("seller"));
+  await page.route("**/v1/import-plan*", (route) => route.fulfill({ status: 413, contentType: "text/html" }));
+  const buffer = Buffer.from("Name,Price,Qty\nUrn,12,1");
+  await page.getByLabel("CSV file").setInputFiles({ name: "items.csv", mimeType: "text/csv", buffer });
+  await press(page, "Check file");
+  await see(page, "more than the shop's proxy accepts");
+});
+
 test("/docs renders and calls the API within its content security policy", async (t) => {
   const page = await openPage(t, browser, `${shop.urls.seller[0]}/docs`);
   await see(page, "Agora for sellers");

@@ -67,9 +67,17 @@ export async function sendPoll(path, request, waitMs) {
   throw problemOf(status, body);
 }
 
+/** A proxy's own refusal has no problem details. */
+const TOO_LARGE = "this is more than the shop's proxy accepts. Split the file, or ask whoever runs this shop";
+
 /** @type {(status: number, body?: object) => Problem} */
 const problemOf = (status, body) =>
-  new Problem({ code: "", detail: `the server answered ${status}`, ...body, status });
+  new Problem({
+    code: "",
+    detail: status === 413 ? TOO_LARGE : `the server answered ${status}`,
+    ...body,
+    status,
+  });
 
 /**
  * Status 0 means that no complete response came.
