@@ -81,6 +81,36 @@ async fn an_update_changes_stock_once_and_never_under_an_earlier_runs_key() {
 }
 
 #[tokio::test]
+async fn a_dry_run_of_an_update_lists_every_change_with_its_old_and_new_value() {
+    let file = "sku,title,price,quantity,description,status\nM,Mug,0.05,5,\"Big\nred\u{202e}\",\nJ,Jug,9,4,,\nP,Pot,5,1,,draft";
+    let mut pot = mug("5.00", 1);
+    (pot["item_id"], pot["sku"], pot["title"]) = ("3-2".into(), "P".into(), "Pot\u{1b}".into());
+    let (listing, flags) = (page(&[mug("5.00", 2), pot]), ["--update", "--dry-run", "--stock", "set"]);
+    let (_, report, writes) = import(file.as_bytes(), &flags, vec![listing.clone()]).await;
+    let (change, removal) = (&report["updates"][0], &report["updates"][1]);
+    assert_eq!(change["old"], json!({"price": "5.00", "description": ""}));
+    assert_eq!(change["new"], json!({"price": "0.05", "description": "Big\nred\u{202e}"}));
+    assert_eq!((&change["stock"]["new"], &removal["remove"]), (&json!(5), &json!(true)));
+    assert_eq!((&report["items"][0]["sku"], writes.len()), (&json!("J"), 0));
+
+    let (server, state) = (Server::playing([listing]).await, tempfile::tempdir().unwrap());
+    std::fs::write(state.path().join("items.csv"), file).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seller"));
+    command.args(["import", "items.csv", "--server", &server.url()]).args(flags).current_dir(state.path());
+    let output = command.env_clear().env("XDG_STATE_HOME", state.path()).output().await.unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    let expected = [
+        "Row 2: change 3-1 Mug",
+        "  price: 5.00 -> 0.05",
+        "  description: \"\" -> \"Big\\nred\u{fffd}\"",
+        "  stock: 2 -> 5",
+        "Row 4: remove 3-2 Pot\u{fffd}",
+        "Row 3: add Jug, price 9.00, stock 4",
+    ];
+    assert_eq!(Vec::from_iter(text.lines().take(6)), expected);
+}
+
+#[tokio::test]
 async fn a_quantity_replaces_the_stock_only_by_choice() {
     let file = b"sku,price,quantity\nM,6,5";
     let steps = || vec![page(&[mug("5.00", 2)]), Step::ok(&mug("6.00", 2).to_string())];

@@ -116,14 +116,12 @@ pub fn thousands(cell: &str) -> Option<u64> {
 pub fn sku(cell: &str) -> Result<String, String> {
     match line(&unescape(cell)) {
         sku if sku.chars().count() <= SKU_CHARS => Ok(sku),
-        _ => Err(format!(
-            "longer than {SKU_CHARS} characters; shorten it, or ignore the column with --map sku="
-        )),
+        _ => Err(format!("longer than {SKU_CHARS} characters; shorten it")),
     }
 }
 
 pub fn item_id(cell: &str) -> Result<ItemId, String> {
-    let why = "not an item id like 3-17; format the column as text, or ignore it with --map item_id=";
+    let why = "not an item id like 3-17; format the column as text";
     cell.trim_start_matches('\'').parse().map_err(|_| why.into())
 }
 

@@ -78,7 +78,7 @@ impl ItemDetails {
     }
 
     /// Roughly the memory that they take.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.texts().map(str::len).sum::<usize>() + size_of_val(&self.tags[..])
     }
 

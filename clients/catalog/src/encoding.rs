@@ -5,10 +5,13 @@ use std::borrow::Cow;
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-/// The text, and the encoding if it is a guess. A byte order mark overrides `label`.
+use crate::ImportOptions;
+use crate::interface::Advice;
+
+/// The text, and the encoding if it is a guess. A byte order mark overrides the options.
 pub fn decode<'a>(
     bytes: &'a [u8],
-    label: Option<&str>,
+    options: &ImportOptions,
 ) -> Result<(Cow<'a, str>, Option<&'static Encoding>), String> {
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(
@@ -17,6 +20,7 @@ pub fn decode<'a>(
                 .into(),
         );
     }
+    let label = options.encoding.as_deref();
     let encoding = match (label.map(named).transpose()?, Encoding::for_bom(bytes)) {
         (_, Some((encoding, _))) | (Some(encoding), None) => encoding,
         (None, None) => guess(bytes),
@@ -24,8 +28,9 @@ pub fn decode<'a>(
     let (text, malformed) = encoding.decode_with_bom_removal(bytes);
     if let Some(at) = text.find(|c| c == '\0' || (malformed && c == '\u{fffd}')) {
         let (line, name) = (text[..at].matches('\n').count() + 1, encoding.name());
+        let option = options.interface.name(Advice::Encoding);
         return Err(format!(
-            "line {line} is not {name} text; save the file as CSV in UTF-8, or use --encoding"
+            "line {line} is not {name} text; save the file as CSV in UTF-8, or use {option}"
         ));
     }
     let is_guess = label.is_none() && ![UTF_8, UTF_16LE, UTF_16BE].contains(&encoding);

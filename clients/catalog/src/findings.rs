@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::field::Field;
+use crate::interface::{Advice, Interface};
 
 /// Further problems are only counted.
 const PROBLEMS_MAX: usize = 1_000;
@@ -37,6 +38,7 @@ pub struct Findings {
     /// A problem concerns the whole file, so skipping rows does not help.
     pub is_fatal: bool,
     pub needs_default_quantity: bool,
+    pub needs_update: bool,
     remarks: Vec<Remark>,
 }
 
@@ -65,9 +67,10 @@ impl Findings {
         parse(cell).map_err(|why| self.report(row, field, quoting(cell, &why))).ok()
     }
 
-    pub(crate) fn report_untracked(&mut self, row: usize) {
+    pub(crate) fn report_untracked(&mut self, row: usize, interface: Interface) {
+        let option = interface.name(Advice::DefaultQuantity);
         self.needs_default_quantity = true;
-        self.report(row, Field::Quantity, "no stock is given; enter it, or use --default-quantity");
+        self.report(row, Field::Quantity, format!("no stock is given; enter it, or use {option}"));
     }
 
     /// Adds a row to the note that starts with `text`.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use crate::field::{CLASSIC, FIELD_COUNT, Field, Layout, normalized};
 use crate::findings::{Findings, ROWS_NAMED, listed};
+use crate::interface::{Advice, Interface};
 use crate::mapping::{Map, find_title};
 use crate::sheet::{Dialect, Row, Sheet};
 use crate::{ImportOptions, typed};
@@ -17,6 +18,9 @@ pub struct Header {
     /// The cells of `row`. Trimming them again for each row below would take quadratic time.
     titles: Vec<String>,
     pub layout: Layout,
+    /// Whether the file is read [byte for byte](crate::verbatim).
+    pub is_verbatim: bool,
+    pub interface: Interface,
     /// The field of each column, if recognized. Trailing columns without a header are left out.
     columns: Vec<Option<Field>>,
     positions: [Option<usize>; FIELD_COUNT],
@@ -32,10 +36,12 @@ impl Header {
         let headers = candidates.map(|(dialect, row)| Header::new(dialect, row, None, map, options));
         let known = |header: &Header| header.positions.iter().flatten().count();
         let best = headers.filter(|header| known(header) > 0).min_by_key(|header| Reverse(known(header)));
-        let header = best.ok_or_else(|| not_found(sheet))?;
+        let header = best.ok_or_else(|| not_found(sheet, options.interface))?;
         match map.titles().find(|title| find_title(&header.row, title).is_none()) {
             Some(title) => Err(format!("no column is called \"{title:.64}\"; found {}", titles(&header.row))),
-            None => Ok(header),
+            None => {
+                Ok(Header { is_verbatim: sheet.is_verbatim && header.layout == Layout::Classic, ..header })
+            }
         }
     }
 
@@ -92,7 +98,8 @@ impl Header {
         }
         let is_padded = layout != Layout::Classic && row.is_padded();
         let titles = row.cells().map(String::from).collect();
-        Header { dialect: Dialect { is_padded, ..dialect }, row, titles, layout, columns, positions }
+        let (dialect, interface) = (Dialect { is_padded, ..dialect }, options.interface);
+        Header { dialect, row, titles, layout, is_verbatim: false, interface, columns, positions }
     }
 
     /// Reports missing and duplicate columns.
@@ -106,6 +113,7 @@ impl Header {
             };
             if let Some(detail) = detail {
                 findings.needs_default_quantity |= field == Field::Quantity && !self.has(field);
+                findings.needs_update |= field == Field::Name && !self.has(alias) && self.has_ids();
                 findings.report(self.row.number, field, detail);
             }
         }
@@ -123,20 +131,29 @@ impl Header {
         }
         let is_needed = match field {
             Field::Category => false,
-            Field::Name => !(options.update && (self.has(Field::Sku) || self.has(Field::ItemId))),
+            Field::Name => !(options.update && self.has_ids()),
             Field::Quantity => {
                 !options.update && options.default_quantity.is_none() && !self.has(Field::InStock)
             }
             // An update would otherwise pass over the sale price.
             _ => !options.update || (self.has(Field::SalePrice) && !map.drops(Field::Price)),
         };
-        let or_default = if field == Field::Quantity { " or --default-quantity" } else { "" };
+        let alternative = match field {
+            Field::Quantity => Some(Advice::DefaultQuantity),
+            Field::Name if self.has_ids() => Some(Advice::Update),
+            _ => None,
+        };
         is_needed.then(|| {
-            let found = titles(&self.row);
-            format!(
-                "the header lacks this column; found {found}. Add it, or use --map {field}=HEADER{or_default}"
-            )
+            let advice = [Advice::Choose(field)].into_iter().chain(alternative);
+            let (found, options) =
+                (titles(&self.row), Vec::from_iter(advice.map(|it| self.interface.name(it))));
+            format!("the header lacks this column; found {found}. Add it, or use {}", options.join(" or "))
         })
+    }
+
+    /// Whether an update can find the items without their names.
+    fn has_ids(&self) -> bool {
+        self.has(Field::Sku) || self.has(Field::ItemId)
     }
 
     pub fn has(&self, field: Field) -> bool {
@@ -204,6 +221,7 @@ impl Header {
             let parts = || cell.split(char::from(self.dialect.delimiter));
             cell.contains('\n')
                 && match column {
+                    Some(Field::Description) if self.is_verbatim => false,
                     Some(Field::Description | Field::Summary) => self.holds_rows(at, cell),
                     None if self.layout.is_shop_export() => self.holds_rows(at, cell),
                     None => parts().filter(|part| !part.starts_with(' ')).count() >= self.width(),
@@ -263,7 +281,7 @@ fn titles(row: &Row) -> String {
     listed(titles().take(ROWS_NAMED).map(|title| format!("\"{title:.32}\"")).collect(), titles().count())
 }
 
-fn not_found(sheet: &Sheet) -> String {
+fn not_found(sheet: &Sheet, interface: Interface) -> String {
     let first_row = |&delimiter| sheet.rows(Dialect { delimiter, is_padded: false }).next();
     match b"|\t;,".iter().filter_map(first_row).collect::<Result<Vec<_>, _>>() {
         Err(limit) => limit,
@@ -271,7 +289,8 @@ fn not_found(sheet: &Sheet) -> String {
             let found = rows.iter().max_by_key(|row| row.width()).map_or("nothing".into(), titles);
             format!(
                 "no header in the first {ROWS_SEARCHED} rows: found {found}, but not name, price or quantity; \
-                 name your columns with --map FIELD=HEADER"
+                 name your columns with {}",
+                interface.name(Advice::Columns)
             )
         }
     }

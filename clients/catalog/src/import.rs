@@ -10,6 +10,7 @@ use encoding_rs::Encoding;
 use crate::field::{Field, Layout};
 use crate::findings::Findings;
 use crate::header::Header;
+use crate::interface::Advice;
 use crate::mapping::Map;
 use crate::merge::Merger;
 use crate::pricing::FileCurrency;
@@ -17,8 +18,8 @@ use crate::rows::{RowReader, is_well_formed};
 use crate::sheet::Sheet;
 use crate::survey::Survey;
 use crate::{
-    ItemDetails, Listings, NewItem, Offer, Problem, Update, currency, encoding, magento, split_prices,
-    suspects, update,
+    Interface, ItemDetails, Listings, NewItem, Offer, Plan, Problem, Stock, Update, currency, encoding,
+    magento, split_prices, suspects, update,
 };
 
 /// What to do about a name that is too long.
@@ -54,8 +55,12 @@ pub struct ImportOptions {
     pub map: Vec<String>,
     /// Rows with problems are left out, instead of making the file unusable.
     pub skip_invalid: bool,
-    /// Read for [`Import::take_updates`]: item ids count, and columns may be missing.
+    /// Read for [`Import::plan`]: item ids count, and columns may be missing.
     pub update: bool,
+    /// Without a choice, the plan may have a [question](Plan::stock_question).
+    pub stock: Option<Stock>,
+    /// How problems and notes name these options.
+    pub interface: Interface,
     /// The limit on the details of all offers, 256 by default. Each variant repeats its product's description, so
     /// they can far exceed the file.
     pub details_mebibytes: usize,
@@ -76,6 +81,8 @@ impl Default for ImportOptions {
             map: Vec::new(),
             skip_invalid: false,
             update: false,
+            stock: None,
+            interface: Interface::default(),
             details_mebibytes: 256,
             shop: None,
             ignore_currency: false,
@@ -107,8 +114,8 @@ impl Import {
         if options.default_quantity.is_some_and(|quantity| quantity > UNITS_MAX) {
             return Err(format!("the default quantity is at most {UNITS_MAX}"));
         }
-        let (sheet, guess) = encoding::decode(bytes, options.encoding.as_deref())
-            .map(|(text, guess)| (Sheet::new(&text), guess))?;
+        let (sheet, guess) =
+            encoding::decode(bytes, options).map(|(text, guess)| (Sheet::new(&text), guess))?;
         let map = Map::parse(&options.map)?;
         let mut header = Header::find(&sheet, &map, options)?;
         let mut survey = Survey::take(&sheet, &header)?;
@@ -175,8 +182,9 @@ impl Import {
         let text = texts.find(|text| !text.is_ascii())?;
         let word = text.split_whitespace().find(|word| text.len() > 64 && !word.is_ascii()).unwrap_or(text);
         let name = encoding.name().replace("windows", "Windows");
+        let option = self.options.interface.name(Advice::Encoding);
         Some(format!(
-            "Read as {name}. If \"{word:.64}\" looks wrong, save the file as CSV in UTF-8, or use --encoding."
+            "Read as {name}. If \"{word:.64}\" looks wrong, save the file as CSV in UTF-8, or use {option}."
         ))
     }
 
@@ -194,7 +202,8 @@ impl Import {
         }
         let detail = format!(
             "the prices are in {code}, but this shop sells in {shop} (shop.currency in its cluster file); convert \
-             them, or only if the same numbers are right in {shop}, use --ignore-currency"
+             them, or only if the same numbers are right in {shop}, use {}",
+            self.options.interface.name(Advice::IgnoreCurrency)
         );
         self.findings.report(row, Field::Currency, detail);
         self.findings.is_fatal = true;
@@ -221,6 +230,11 @@ impl Import {
         self.findings.needs_default_quantity
     }
 
+    /// Whether [`ImportOptions::update`] would solve a problem.
+    pub fn needs_update(&self) -> bool {
+        self.findings.needs_update
+    }
+
     /// Messages about what was guessed, changed or left out.
     pub fn notes(&self) -> Vec<String> {
         let ignored = self.ignored_columns.join(", ");
@@ -231,11 +245,16 @@ impl Import {
     /// Drops the offers that are listed already, and returns their number. One that is listed in another form
     /// becomes a problem.
     pub fn skip_listed(&mut self, listings: &Listings) -> usize {
-        listings.skip(&mut self.offers, &mut self.findings)
+        listings.skip(&mut self.offers, self.options.interface, &mut self.findings)
     }
 
-    /// Turns the offers for listed items into updates, which may be empty. The new offers remain.
-    pub fn take_updates(&mut self, listed: &[(ItemId, NewItem, ItemDetails)]) -> Vec<Update> {
+    /// Turns the offers for listed items into changes. The new offers remain.
+    pub fn plan(&mut self, listed: &[(ItemId, NewItem, ItemDetails)]) -> Plan {
+        Plan::new(self.take_updates(listed), listed, self.options.stock)
+    }
+
+    /// One update for each row that has an item, even if it is empty.
+    pub(crate) fn take_updates(&mut self, listed: &[(ItemId, NewItem, ItemDetails)]) -> Vec<Update> {
         update::plan(&mut self.offers, &self.drafts, listed, &self.options, &mut self.findings)
     }
 }

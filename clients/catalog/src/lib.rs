@@ -2,7 +2,7 @@
 //!
 //! [`Import`] decodes a file (`encoding`, `sheet`), assigns its columns to fields (`header`, `field`), stops at
 //! ignored columns that may matter (`suspects`), turns each row into an [`Offer`] (`product`, `pricing`, `rows`), and
-//! compares the offers with what is on sale (`listings`, `update`).
+//! compares the offers with what is on sale (`listings`, `update`, `plan`).
 
 mod cells;
 mod currency;
@@ -16,6 +16,7 @@ mod findings;
 mod header;
 mod html;
 mod import;
+mod interface;
 mod item;
 mod listings;
 mod magento;
@@ -24,6 +25,7 @@ mod merge;
 mod naming;
 mod offer;
 mod phrase;
+mod plan;
 mod pricing;
 mod product;
 mod rows;
@@ -37,13 +39,16 @@ mod suspects;
 mod tests;
 pub mod typed;
 mod update;
+mod verbatim;
 mod words;
 
 pub use details::ItemDetails;
 pub use export::write;
 pub use findings::Problem;
 pub use import::{EndingSales, Import, ImportOptions, LongNames};
+pub use interface::Interface;
 pub use item::{Condition, NewItem};
 pub use listings::Listings;
 pub use offer::Offer;
+pub use plan::{Change, Plan, Stock};
 pub use update::{Restock, Update};

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::field::Field;
 use crate::findings::Findings;
+use crate::interface::{Advice, Interface};
 use crate::item::{Hash, NewItem, identity};
 use crate::sku::FragileSkus;
 use crate::{ItemDetails, Offer, html, naming};
@@ -136,7 +137,12 @@ impl Listings {
     }
 
     /// Drops the offers that are listed or that conflict with a listed item, and counts the former.
-    pub(crate) fn skip(&self, offers: &mut Vec<Offer>, findings: &mut Findings) -> usize {
+    pub(crate) fn skip(
+        &self,
+        offers: &mut Vec<Offer>,
+        interface: Interface,
+        findings: &mut Findings,
+    ) -> usize {
         let (mut matches, mut skipped) = (self.compare(offers).into_iter(), 0);
         offers.retain(|offer| {
             match matches.next() {
@@ -145,8 +151,9 @@ impl Listings {
                 Some(Match::Changed(id) | Match::Ambiguous(id)) => {
                     let detail = format!(
                         "already listed as {id}, with another price, spelling, keywords or details; edit that item, \
-                         use --update, or to sell both, give each a row"
-                    );
+                         use {}, or to sell both, give each a row",
+interface.name(Advice::Update));
+findings.needs_update = true;
                     findings.report(offer.row, Field::Name, detail);
                 }
                 Some(Match::Rewritten(id)) => self.fragile_skus.report(offer, id, findings),

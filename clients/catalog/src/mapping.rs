@@ -5,7 +5,7 @@ use crate::sheet::Row;
 
 const MAPPINGS_MAX: usize = 32;
 /// Takes a field's place in `FIELD=HEADER`, for a column that is not to be read.
-const IGNORE: &str = "ignore";
+pub const IGNORE: &str = "ignore";
 
 #[derive(Default)]
 pub struct Map<'a> {
@@ -70,15 +70,4 @@ pub fn find_title(row: &Row, title: &str) -> Option<usize> {
     let name = normalized(title);
     let exact = row.cells().position(|cell| !cell.is_empty() && cell == title);
     exact.or_else(|| row.cells().position(|cell| !name.is_empty() && normalized(cell) == name))
-}
-
-/// The flag that reads a column as this field, ready for a shell.
-pub fn flag(field: impl std::fmt::Display, title: &str) -> String {
-    // Punctuation does not matter in a header, so what would need an escape can go.
-    format!("--map '{field}={}'", title.replace(|c: char| c == '\'' || c.is_control(), " "))
-}
-
-/// The flag that dismisses a column.
-pub fn ignore_flag(title: &str) -> String {
-    flag(IGNORE, title)
 }

@@ -9,6 +9,7 @@ use crate::Offer;
 use crate::field::Field;
 use crate::findings::{Findings, ROWS_NAMED, listed};
 use crate::header::Header;
+use crate::interface::Advice;
 use crate::item::Hash;
 use crate::sheet::{Row, Sheet};
 
@@ -125,9 +126,9 @@ impl<'a> Merger<'a> {
             Some(format!("row {later} into row {first} ({})", self.header.title(*at)))
         });
         format!(
-            "Merged although an ignored column differs: {}. To keep them apart, add a sku column, or use --map \
-             option=HEADER.",
-            listed(pairs.collect(), self.differing_count)
+            "Merged although an ignored column differs: {}. To keep them apart, add a sku column, or use {}.",
+            listed(pairs.collect(), self.differing_count),
+            self.header.interface.name(Advice::Choose(Field::Option))
         )
     }
 }

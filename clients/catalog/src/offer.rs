@@ -25,6 +25,8 @@ pub struct Offer {
     pub(crate) exported: Option<ExportedStock>,
     /// The row is not on sale, and is read only to find its item. It has no price and no stock.
     pub(crate) is_draft: bool,
+    /// The texts are [exact](crate::verbatim), so any difference from the listed ones is an edit.
+    pub(crate) is_verbatim: bool,
     /// What the row states, as opposed to defaults and derived values.
     pub(crate) given: Fields,
     /// How many tags precede those that a brand column adds.
@@ -53,7 +55,7 @@ impl Offer {
     }
 
     /// What a person would call the item. It is empty in an update that has no such column.
-    pub(crate) fn label(&self) -> &str {
+    pub fn label(&self) -> &str {
         if self.details.title.is_empty() { &self.item.name } else { &self.details.title }
     }
 

@@ -8,7 +8,7 @@ use crate::date::{self, Date};
 use crate::field::{Field, Layout};
 use crate::findings::{Findings, quoting};
 use crate::header::Header;
-use crate::mapping::flag;
+use crate::interface::Advice;
 use crate::sheet::Row;
 use crate::survey::Survey;
 use crate::{EndingSales, ImportOptions, cells, currency, typed, words};
@@ -120,7 +120,8 @@ impl<'a> Pricing<'a> {
         if !self.survey.sale_always_exceeds {
             return why;
         }
-        let read = flag(Field::Price, self.header.cell(&self.header.row, Field::SalePrice));
+        let title = self.header.cell(&self.header.row, Field::SalePrice);
+        let read = self.options.interface.name(Advice::Read(Field::Price, title));
         format!("{why}, or if this column is what buyers pay, use {read}")
     }
 
@@ -166,9 +167,11 @@ impl<'a> Pricing<'a> {
             Some(EndingSales::Sale) => Ok(None),
             Some(EndingSales::Regular) => Ok(Some(Field::SaleEnds)),
             None => {
-                let why = "the sale will end, but an item keeps its price; choose the price with --ending-sales \
-                           regular or sale";
-                Err((Field::SaleEnds, quoting(ends, why)))
+                let option = self.options.interface.name(Advice::EndingSales);
+                let why = format!(
+                    "the sale will end, but an item keeps its price; choose the price with {option} regular or sale"
+                );
+                Err((Field::SaleEnds, quoting(ends, &why)))
             }
         }
     }

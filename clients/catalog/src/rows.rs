@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use agora_proto::Cents;
-use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, TITLE_CHARS};
+use agora_proto::limits::{CATEGORY_MAX, ITEM_NAME_CHARS, PRICE_MAX_CENTS, TITLE_CHARS};
 use agora_proto::text::is_blank;
 
 use crate::export::ExportedStock;
 use crate::field::{Field, Fields, Layout, normalized};
 use crate::findings::{Findings, quoting};
 use crate::header::Header;
+use crate::interface::Advice;
 use crate::magento::Magento;
 use crate::pricing::Pricing;
 use crate::product::{Product, Products, TAGS_LEFT_OUT, TITLES_CUT};
@@ -18,7 +19,7 @@ use crate::status::{self, Status};
 use crate::survey::Survey;
 use crate::{
     Condition, ImportOptions, ItemDetails, LongNames, NewItem, Offer, cells, currency, html, naming, typed,
-    words,
+    verbatim, words,
 };
 
 const TOTALS: [&str; 8] = ["total", "totals", "subtotal", "grandtotal", "sum", "summe", "gesamt", "totale"];
@@ -169,7 +170,11 @@ impl<'a> RowReader<'a> {
         if !is_draft && !details.sku.is_empty() {
             self.claim_sku(row, &details.sku);
         }
-        let id = self.for_update(row, Field::ItemId, cells::item_id);
+        let id = self.for_update(row, Field::ItemId, |cell| {
+            cells::item_id(cell).map_err(|why| {
+                format!("{why}, or ignore it with {}", header.interface.name(Advice::Drop(Field::ItemId)))
+            })
+        });
         // A row without an id may be a new item that was copied from another's row, along with this cell.
         let exported = id.and_then(|_| self.for_update(row, Field::ExportedStock, ExportedStock::parse));
         for field in [Field::Sku, Field::Title, Field::Description, Field::Tags] {
@@ -192,26 +197,34 @@ impl<'a> RowReader<'a> {
             price: price?,
             quantity: quantity?,
         };
-        let (row, has_named_category) = (row.number, category.is_none());
         let is_branded = !brands.is_empty();
-        let offer = Offer {
-            row,
+        let mut offer = Offer {
+            row: row.number,
             item,
             details,
-            has_named_category,
+            has_named_category: category.is_none(),
             id,
             exported,
             is_draft,
+            is_verbatim: header.is_verbatim && id.is_some(),
             given,
             own_tags,
             is_branded,
             has_spare_category,
         };
+        if offer.is_verbatim {
+            verbatim::restore(&mut offer, header, row);
+        }
         (self.findings.problem_count == problems).then_some((offer, full_name))
     }
 
     /// Parses a cell that only an update reads, if it is filled.
-    fn for_update<T>(&mut self, row: &Row, field: Field, parse: fn(&str) -> Result<T, String>) -> Option<T> {
+    fn for_update<T>(
+        &mut self,
+        row: &Row,
+        field: Field,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Option<T> {
         let cell =
             Some(self.header.cell(row, field)).filter(|cell| self.options.update && !cell.is_empty())?;
         self.findings.parse(row.number, field, cell, parse)
@@ -257,7 +270,10 @@ impl<'a> RowReader<'a> {
                 name if self.options.long_names == LongNames::Truncate => {
                     Ok((cells::truncated(&name)?, Some(name)))
                 }
-                _ => Err(format!("longer than {ITEM_NAME_CHARS} characters; shorten it, or use --truncate")),
+                _ => Err(format!(
+                    "longer than {ITEM_NAME_CHARS} characters; shorten it, or use {}",
+                    header.interface.name(Advice::Truncate)
+                )),
             });
         }
         let own = cells::name(cell).ok().filter(|name| name.chars().count() <= ITEM_NAME_CHARS);
@@ -342,7 +358,13 @@ impl<'a> RowReader<'a> {
             return Some(Cents(0));
         }
         given.insert(Field::Price);
-        self.pricing.read(row, self.findings)
+        match self.header.cell(row, Field::Price).parse() {
+            // The API takes hundredths in any currency, even where a price list may have none.
+            Ok(price @ Cents(1..=PRICE_MAX_CENTS)) if self.header.is_verbatim && self.options.update => {
+                Some(price)
+            }
+            _ => self.pricing.read(row, self.findings),
+        }
     }
 
     fn quantity(&mut self, row: &Row, status: &Status, given: &mut Fields) -> Option<u64> {
@@ -389,7 +411,7 @@ impl<'a> RowReader<'a> {
             // Only the comparison with the listed items shows whether the row needs a quantity.
             default if self.options.update => return Some(default.unwrap_or_default()),
             Some(_) => self.findings.remark(row.number, "Default quantity used"),
-            None => self.findings.report_untracked(row.number),
+            None => self.findings.report_untracked(row.number, self.options.interface),
         }
         self.options.default_quantity
     }
@@ -401,7 +423,13 @@ impl<'a> RowReader<'a> {
         if cell.contains("E+") && cell.parse::<f64>().is_ok() {
             self.findings.remark(row.number, "SKUs that a spreadsheet seems to have rounded, like 4.01E+12");
         }
-        self.findings.parse(row.number, Field::Sku, cell, cells::sku)
+        let advised = |why| {
+            format!(
+                "{why}, or ignore the column with {}",
+                self.options.interface.name(Advice::Drop(Field::Sku))
+            )
+        };
+        self.findings.parse(row.number, Field::Sku, cell, |cell| cells::sku(cell).map_err(advised))
     }
 }
 

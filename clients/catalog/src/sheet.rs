@@ -2,6 +2,8 @@
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder, Terminator};
 
+use crate::verbatim;
+
 /// Appended as a last row. If it turns up inside a cell, a quote was left open, which the parser tolerates.
 const END: &str = "\0";
 /// The size of a spreadsheet.
@@ -10,6 +12,8 @@ const ROWS_MAX: usize = 1 << 20;
 
 pub struct Sheet {
     text: String,
+    /// See [`verbatim`].
+    pub is_verbatim: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -30,11 +34,15 @@ pub struct Row {
 
 impl Sheet {
     pub fn new(text: &str) -> Self {
-        let mut lines = text.trim_start_matches('\u{feff}').trim_end_matches('\x1a').split('\r');
+        let text = text.trim_start_matches('\u{feff}').trim_end_matches('\x1a');
+        if verbatim::is_export(text) {
+            return Sheet { text: [text, "\n", END].concat(), is_verbatim: true };
+        }
+        let mut lines = text.split('\r');
         let mut text = String::with_capacity(text.len() + 2);
         text.extend(lines.next());
         text.extend(lines.flat_map(|line| ["\n", line.strip_prefix('\n').unwrap_or(line)]));
-        Sheet { text: text + "\n" + END }
+        Sheet { text: text + "\n" + END, is_verbatim: false }
     }
 
     /// The rows that are not empty. Ends with an error at the first row that exceeds a limit.
@@ -147,7 +155,7 @@ impl Row {
         self.untrimmed(1).is_some_and(|cell| cell.starts_with(' '))
     }
 
-    fn untrimmed(&self, at: usize) -> Option<&str> {
+    pub(crate) fn untrimmed(&self, at: usize) -> Option<&str> {
         let end = *self.ends.get(at)?;
         self.text.get(at.checked_sub(1).map_or(0, |before| self.ends[before])..end)
     }

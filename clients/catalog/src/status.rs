@@ -4,7 +4,7 @@ use crate::cells;
 use crate::field::Field;
 use crate::findings::quoting;
 use crate::header::Header;
-use crate::mapping::ignore_flag;
+use crate::interface::Advice;
 use crate::sheet::Row;
 
 // The cells' letters and digits, in lower case.
@@ -58,7 +58,7 @@ pub fn by_column(header: &Header, row: &Row) -> Vec<(usize, Status)> {
         } else if is_in(ON_SALE) {
             Status::OnSale
         } else {
-            let ignore = ignore_flag(&header.title(at));
+            let ignore = header.interface.name(Advice::Dismiss(&header.title(at)));
             let why = format!("unclear whether this is on sale; write active or draft, or use {ignore}");
             Status::Unknown(quoting(cell, &why))
         }

@@ -7,7 +7,8 @@ use crate::currency;
 use crate::field::{Field, Layout, normalized};
 use crate::findings::Findings;
 use crate::header::Header;
-use crate::mapping::{Map, flag, ignore_flag};
+use crate::interface::{Advice, Interface};
+use crate::mapping::Map;
 use crate::phrase::words;
 use crate::survey::Survey;
 
@@ -102,7 +103,7 @@ pub fn check(header: &Header, survey: &Survey, map: &Map, findings: &mut Finding
             Some(suspicion) => suspicion,
             None => continue,
         };
-        findings.report(header.row.number, &title, advice(suspicion, &title, has_sale));
+        findings.report(header.row.number, &title, advice(suspicion, &title, has_sale, header.interface));
     }
 }
 
@@ -196,8 +197,8 @@ fn fits(word: &str, pattern: &str) -> bool {
     }
 }
 
-fn advice(suspicion: Suspicion, title: &str, has_sale: bool) -> String {
-    let ignore = ignore_flag(title);
+fn advice(suspicion: Suspicion, title: &str, has_sale: bool, interface: Interface) -> String {
+    let ignore = interface.name(Advice::Dismiss(title));
     match suspicion {
         Suspicion::Holds(Field::Price | Field::SalePrice) if currency::says_hundredths(title) => format!(
             "this column seems to state a price in hundredths; divide it by 100 and correct its header, or to dismiss it, use {ignore}"
@@ -210,13 +211,13 @@ fn advice(suspicion: Suspicion, title: &str, has_sale: bool) -> String {
                 Field::Status => "what is on sale",
                 _ => "the price",
             };
-            let read = flag(field, title);
+            let read = interface.name(Advice::Read(field, title));
             format!("this column may state {what}; to read it, use {read}, or to dismiss it, use {ignore}")
         }
         Suspicion::Limits(field) => {
             format!(
                 "this column seems to say when the sale price applies; to read it, use {}",
-                flag(field, title)
+                interface.name(Advice::Read(field, title))
             )
         }
         Suspicion::Discount if has_sale => format!(

@@ -31,6 +31,11 @@ pub struct Restock {
 }
 
 impl Restock {
+    /// The stock afterwards, if nothing is sold meanwhile.
+    pub fn wanted(&self) -> u64 {
+        self.listed.saturating_add_signed(self.delta)
+    }
+
     fn new(id: ItemId, listed: u64, wanted: u64, exported: Option<ExportedStock>) -> Option<Self> {
         // In an older export, an edit may have been applied under a key that is forgotten by now.
         let is_recent = |it: &ExportedStock| it.at.elapsed().is_ok_and(|age| age < EXPORT_AGE_MAX);
@@ -102,7 +107,9 @@ pub fn plan(
             }
             (_, Match::Rewritten(id)) => listings.fragile_skus.report(&offer, id, findings),
             // The id finds the item, but the update would corrupt its SKU.
-            (Some(id), _) if is_rewritten(id, &offer) => listings.fragile_skus.report(&offer, id, findings),
+            (Some(id), _) if !offer.is_verbatim && is_rewritten(id, &offer) => {
+                listings.fragile_skus.report(&offer, id, findings)
+            }
             (_, Match::Listed(id) | Match::Changed(id)) => {
                 let listed = listed.get(&id);
                 updates
@@ -119,7 +126,7 @@ pub fn plan(
                 );
             }
             _ if !offer.gives(Field::Quantity) && options.default_quantity.is_none() => {
-                findings.report_untracked(offer.row);
+                findings.report_untracked(offer.row, options.interface);
             }
             _ => offers.push(offer),
         }
@@ -190,9 +197,10 @@ fn compare(
     findings: &mut Findings,
 ) -> Update {
     // Reading a file tidies its texts, which is no reason for an edit.
-    let (details, given, row) = (details.clone().tidied(), offer.given, offer.row);
+    let details = if offer.is_verbatim { details.clone() } else { details.clone().tidied() };
+    let (given, row, is_verbatim) = (offer.given, offer.row, offer.is_verbatim);
     let is_renamed = given.contains(Field::CategoryName)
-        && !keyword::are_same(&offer.details.category_name, &details.category_name);
+        && !keyword::are_same(&offer.details.category_name, details.category_name.trim());
     let is_moved = given.contains(Field::Category) && offer.item.category != item.category;
     let can_name = given.contains(Field::Category) && !is_moved && details.category_name.is_empty();
     if is_moved || (is_renamed && !can_name) {
@@ -222,11 +230,15 @@ fn compare(
     let sku = differs(Field::Sku, new_details.sku == details.sku);
     let description = differs(Field::Description, new_details.description == details.description);
     let image_url = differs(Field::ImageUrl, new_details.image_url == details.image_url);
+    let (is_same_name, has_same_keywords) = match is_verbatim {
+        true => (new.name == item.name, new.keywords == item.keywords),
+        false => (new.name.trim() == item.name.trim(), folded(&new.keywords) == folded(&item.keywords)),
+    };
     Update {
         row,
         id,
-        name: (takes_name && new.name.trim() != item.name.trim()).then_some(new.name),
-        keywords: (takes_keywords && folded(&new.keywords) != folded(&item.keywords)).then_some(new.keywords),
+        name: (takes_name && !is_same_name).then_some(new.name),
+        keywords: (takes_keywords && !has_same_keywords).then_some(new.keywords),
         condition: differs(Field::Condition, new.condition == item.condition).then_some(new.condition),
         price: differs(Field::Price, new.price == item.price).then_some(new.price),
         restock: Restock::new(id, item.quantity, new.quantity, exported)

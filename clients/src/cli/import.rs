@@ -7,7 +7,9 @@ use std::io::{self, IsTerminal, Read};
 use std::mem::take;
 use std::path::{Path, PathBuf};
 
-use agora_catalog::{EndingSales, Import, ImportOptions, Listings, LongNames, Offer, Update, typed};
+use agora_catalog::{
+    Change, EndingSales, Import, ImportOptions, Interface, Listings, LongNames, Offer, Plan, Stock, typed,
+};
 use agora_proto::Currency;
 use agora_proto::limits::UNITS_MAX;
 use clap::{Args, ValueEnum};
@@ -16,7 +18,7 @@ use serde_json::{Value, json};
 use super::currency;
 use super::failure::CliError;
 use super::items::listed;
-use super::output::{Output, note};
+use super::output::{Output, money, note};
 use super::paging::Paging;
 use super::prompt::{ask_line, until_valid};
 use super::table::printable;
@@ -28,7 +30,7 @@ const FILE_MEBIBYTES: u64 = 64;
 pub(super) struct ImportArguments {
     /// The file, or - for standard input: at most 64 MiB and 250,000 rows
     file: PathBuf,
-    /// Only check the file; needs no login, except with --update
+    /// Only check the file, which needs no login; with --update, log in to see each old and new value
     #[arg(long)]
     dry_run: bool,
     /// Cut names to 32 characters instead of refusing them
@@ -63,14 +65,6 @@ pub(super) struct ImportArguments {
     bytes: Vec<u8>,
 }
 
-#[derive(Clone, Copy, PartialEq, ValueEnum)]
-enum Stock {
-    /// Leave the stock as it is
-    Keep,
-    /// Replace it, even if units were sold since the file was written
-    Set,
-}
-
 impl ImportArguments {
     pub fn loaded(mut self) -> Result<Self, CliError> {
         self.bytes = read(&self.file).map_err(|error| self.unreadable(&error.to_string()))?;
@@ -91,6 +85,7 @@ impl ImportArguments {
             default_quantity: self.default_quantity,
             ignore_currency: self.ignore_currency,
             update: self.update,
+            stock: self.stock,
             map: self.map.clone(),
             encoding: self.encoding.clone(),
             ..ImportOptions::default()
@@ -109,23 +104,17 @@ impl ImportArguments {
         Ok(import)
     }
 
-    /// No stock is replaced without the seller's choice.
-    fn choose_stock(&self, updates: &[Update]) -> Result<Option<Stock>, CliError> {
-        let mut replaced = updates.iter().filter(|it| it.restock.as_ref().is_some_and(|it| it.key.is_none()));
-        let (None, Some(first)) = (self.stock, replaced.next()) else { return Ok(self.stock) };
-        let (count, row) = (1 + replaced.count(), first.row);
-        let why = format!(
-            "quantities that differ from the stock: {count}, the first in row {row}. The file is not a recent export, \
-             so it may count units that were sold since"
-        );
+    fn choose_stock(&self, plan: &mut Plan) -> Result<(), CliError> {
+        let Some((why, advice)) = plan.stock_question(Interface::CommandLine) else { return Ok(()) };
         if !self.can_ask() {
-            return Err(self.unreadable(&format!("{why}. Use --stock keep, or --stock set")));
+            return Err(self.unreadable(&format!("{why}. {advice}")));
         }
         note(&format!("Found {why}. Keep the stock, or set it to the file's?"));
         let parse =
             |answer: &str| Stock::from_str(answer.trim(), true).map_err(|_| "Enter keep or set.".to_owned());
         let answer = until_valid(None, "stock (keep or set)", ask_line, |answer| parse(answer).map(drop))?;
-        parse(&answer).map(Some).map_err(CliError::Local)
+        plan.answer(parse(&answer).map_err(CliError::Local)?);
+        Ok(())
     }
 
     /// A script may inherit the keyboard, so one that captures the output is refused instead of left waiting.
@@ -144,34 +133,28 @@ impl ImportArguments {
         let mut import = self.checked(shop)?;
         let mut before = Listings::default();
         listed.iter().for_each(|(id, item, details)| before.insert(*id, item, details));
-        let (mut updates, mut skipped) = match self.update {
-            true => (import.take_updates(&listed), 0),
-            false => (Vec::new(), import.skip_listed(&before)),
-        };
+        let mut plan =
+            if self.update { import.plan(&listed) } else { Plan::skipping(import.skip_listed(&before)) };
         drop(listed);
         require_usable(&mut import)?;
-        if self.choose_stock(&updates)? == Some(Stock::Keep) {
-            // The question is not about the edits of an export.
-            for update in &mut updates {
-                update.restock.take_if(|it| self.stock.is_some() || it.key.is_none());
-            }
-        }
+        self.choose_stock(&mut plan)?;
 
         let mut report = Report { lines: Vec::new(), json: json!({}) };
-        if !self.dry_run {
-            apply::update(client, &mut updates).await?;
-        }
-        let (removed, kept): (Vec<_>, Vec<_>) = updates.iter().partition(|update| update.is_removal);
-        let updated = kept.iter().filter(|update| update.has_edits() || update.restock.is_some()).count();
-        skipped += kept.len() - updated;
         if self.dry_run {
+            if self.update {
+                report.planned(&plan, &import.offers, client.currency());
+            }
             report.checked(&import);
         } else {
-            report.imported(&apply::register(client, &import.offers).await?, &before, skipped);
+            apply::update(client, &mut plan).await?;
+            report.imported(&apply::register(client, &import.offers).await?, &before, plan.unchanged);
         }
+        let skipped = plan.unchanged;
         if self.update {
             let (verb, off) = if self.dry_run { ("to update", "To take") } else { ("updated", "Taken") };
-            let removed = Vec::from_iter(removed.iter().map(|update| update.id.to_string()));
+            let removed = plan.changes.iter().filter(|change| change.update.is_removal);
+            let removed = Vec::from_iter(removed.map(|change| change.update.id.to_string()));
+            let updated = plan.changes.len() - removed.len();
             report.lines.push(format!("Items {verb}: {updated}. Unchanged: {skipped}."));
             report
                 .lines
@@ -192,6 +175,29 @@ struct Report {
 }
 
 impl Report {
+    fn planned(&mut self, plan: &Plan, offers: &[Offer], currency: Currency) {
+        let mut lines = Vec::new();
+        for Change { update, label, edits } in &plan.changes {
+            let verb = if update.is_removal { "remove" } else { "change" };
+            lines.push(format!("Row {}: {verb} {} {label}", update.row, update.id));
+            // Texts keep the quotes and escapes of JSON, which show spaces and line breaks.
+            lines.extend(edits.iter().map(|(field, old, new)| match (*field, old, new) {
+                ("price", Value::String(old), Value::String(new)) => format!("  price: {old} -> {new}"),
+                _ => format!("  {field}: {old} -> {new}"),
+            }));
+            lines.extend(update.restock.iter().map(|it| {
+                let once = if it.key.is_some() { ", unless this export has changed it already" } else { "" };
+                format!("  stock: {} -> {}{once}", it.listed, it.wanted())
+            }));
+        }
+        lines.extend(offers.iter().map(|offer| {
+            let (price, units) = (money(offer.item.price, currency), offer.item.quantity);
+            format!("Row {}: add {}, price {price}, stock {units}", offer.row, offer.label())
+        }));
+        self.lines.extend(lines.iter().map(|line| printable(line)));
+        (self.json["updates"], self.json["skipped"]) = (json!(plan.changes), plan.unchanged.into());
+    }
+
     fn checked(&mut self, import: &Import) {
         let offers: &[Offer] = &import.offers;
         let units: u64 = offers.iter().map(|offer| offer.item.quantity).sum();

@@ -13,6 +13,8 @@ const AMOUNT: &str = r"^[0-9]{1,17}(\.[0-9]{1,2})?$";
 /// 0.01 to 100,000,000.
 const PRICE: &str = r"^0*([1-9][0-9]{0,7}(\.[0-9]{1,2})?|0\.(0[1-9]|[1-9][0-9]?)|100000000(\.00?)?)$";
 const DESCRIPTION: &str = r"^[^\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]*$";
+/// A character or a line break.
+const STREET: &str = r"([^\x00-\x1f\x7f-\x9f]|\r?\n)";
 /// What an image URL starts with.
 const IMAGE_URL_START: &str =
     r"/$|/[^/\\\x00-\x1f\x7f-\x9f]|[Hh][Tt][Tt][Pp][Ss]?://[^/\\?#\x00-\x20\x7f-\x9f]";
@@ -25,15 +27,22 @@ const ITEM_ID: &str = "^(0|[1-9][0-9]{0,8}|1[0-9]{9}|20[0-9]{8}|21[0-3][0-9]{7}|
 pub fn constrain(mut api: Value, min_password_length: usize) -> Value {
     for (name, schema) in entries(&mut api["components"]["schemas"]) {
         // Only requests deny unknown fields.
-        if schema["additionalProperties"] == false {
-            entries(&mut schema["properties"]).for_each(|(field, schema)| constrain_field(field, schema));
+        if schema["additionalProperties"] == false
+            && let Some(properties) = schema.get_mut("properties")
+        {
+            entries(properties).for_each(|(field, schema)| constrain_field(field, schema));
         }
         match name.as_str() {
             "Item" => constrain_field("condition", &mut schema["properties"]["condition"]),
+            "ItemEdit" => schema["minProperties"] = 1.into(),
             "Keyword" => schema["pattern"] = visible(CONTROL).into(),
             "Login" => constrain_field("password", &mut schema["properties"]["username"]),
             "NewAccount" => schema["properties"]["password"]["minLength"] = min_password_length.into(),
-            "NewPrice" => schema["minProperties"] = 1.into(),
+            "NewItem" => {
+                let named = json!({"category_name": {"type": "string", "minLength": 1}});
+                schema["anyOf"] =
+                    json!([{"required": ["category"]}, {"required": ["category_name"], "properties": named}]);
+            }
             "PasswordChange" => {
                 schema["properties"]["new_password"]["minLength"] = min_password_length.into()
             }
@@ -63,8 +72,14 @@ fn constrain_field(name: &str, schema: &mut Value) {
     let (keyword, value) = match name {
         "condition" => ("enum", json!(["new", "used"])),
         "vote" => ("enum", json!(["up", "down"])),
+        "stock" => ("enum", json!(["keep", "set"])),
+        "ending_sales" => ("enum", json!(["regular", "sale"])),
         "token_format" => ("enum", json!(["opaque", "jwt"])),
-        "name" | "username" | "display_name" => ("pattern", visible(CONTROL).into()),
+        "name" | "username" | "display_name" | "city" | "country" => ("pattern", visible(CONTROL).into()),
+        "street" => ("pattern", format!(r"^{STREET}*[^{CONTROL}{INVISIBLE_CLASS}]{STREET}*$").into()),
+        "postal_code" | "region" | "contact" | "tracking" => ("pattern", format!("^[^{CONTROL}]*$").into()),
+        "expected_lines" => ("items", json!({"$ref": "#/components/schemas/CartAddition"})),
+        "map" => ("items", json!({"type": "string", "pattern": "="})),
         "password" | "current_password" | "new_password" => ("pattern", format!("^[^{CONTROL}]+$").into()),
         "sku" | "title" | "category_name" => ("pattern", format!("^$|{}", visible(CONTROL)).into()),
         "description" => ("pattern", DESCRIPTION.into()),
@@ -98,6 +113,15 @@ mod tests {
 
     use super::*;
     use crate::rest::{describe, router};
+
+    /// Indexing a `Value` for writing inserts a null, which is no valid keyword.
+    #[test]
+    fn no_keyword_is_null() {
+        for role in [Role::Buyer, Role::Seller] {
+            let api = constrain(json!(describe(role, router(role).1)), 8).to_string();
+            assert_eq!(api.split_once("\":null").map(|(before, _)| before.rsplit('"').next()), None);
+        }
+    }
 
     #[test]
     fn every_json_body_is_a_closed_object() {

@@ -1,7 +1,8 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
 use agora_catalog::{
-    self as catalog, Condition, EndingSales, Import, ItemDetails, Listings, LongNames, Offer,
+    self as catalog, Change, Condition, EndingSales, Import, Interface, ItemDetails, Listings, LongNames,
+    Offer, Plan, Stock,
 };
 use agora_proto::Cents;
 use agora_proto::common::ItemId;
@@ -16,12 +17,16 @@ use utoipa::ToSchema;
 use crate::app::{Caller, Context};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::receive_up_to;
-use crate::rest::items::{NewItem, lookup};
+use crate::rest::items::{ItemEdit, NewItem, lookup};
 use crate::rest::query::{RawQuery, number, single, string};
 
 const FILE_BYTES: usize = 4 << 20;
 /// Bounds the response, in which each variant repeats its product's description.
 const DETAILS_MEBIBYTES: usize = 16;
+/// Bounds an update, which holds all of the seller's items, and returns their old values.
+const LISTED_MEBIBYTES: usize = 64;
+
+type Listed = (ItemId, catalog::NewItem, ItemDetails);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -39,6 +44,12 @@ struct ImportOptions {
     #[serde(deserialize_with = "ending_sales")]
     ending_sales: Option<EndingSales>,
     map: Vec<String>,
+    #[serde(deserialize_with = "boolean")]
+    update: bool,
+    #[serde(deserialize_with = "stock")]
+    stock: Option<Stock>,
+    #[serde(deserialize_with = "boolean")]
+    form_labels: bool,
 }
 
 impl From<ImportOptions> for catalog::ImportOptions {
@@ -51,6 +62,9 @@ impl From<ImportOptions> for catalog::ImportOptions {
             encoding: query.encoding,
             ending_sales: query.ending_sales,
             map: query.map,
+            update: query.update,
+            stock: query.stock,
+            interface: if query.form_labels { Interface::Form } else { Interface::Query },
             details_mebibytes: DETAILS_MEBIBYTES,
             ..Self::default()
         }
@@ -69,6 +83,14 @@ fn ending_sales<'de, D: Deserializer<'de>>(field: D) -> Result<Option<EndingSale
     })
 }
 
+fn stock<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Stock>, D::Error> {
+    single(field, "keep or set", |text| match text {
+        "keep" => Some(Some(Stock::Keep)),
+        "set" => Some(Some(Stock::Set)),
+        _ => None,
+    })
+}
+
 fn boolean<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {
     single(field, "true or false", |text| text.parse().ok())
 }
@@ -79,7 +101,10 @@ pub struct ImportPlan {
     /// The items to register, in the file's order. Empty if there are problems, unless `skip_invalid` leaves
     /// their rows out.
     pending: Vec<ImportStep>,
-    /// How many of the file's items you already sell.
+    /// With `update`, the changes of your items, to be made first. Empty where problems empty `pending`.
+    #[schema(value_type = Vec<ImportUpdate>)]
+    updates: Vec<Change>,
+    /// How many of the file's items you already sell, and stay as they are.
     skipped: usize,
     /// Sentences on what was guessed, changed or left out.
     notes: Vec<String>,
@@ -88,6 +113,42 @@ pub struct ImportPlan {
     problem_count: usize,
     /// Some rows have no stock count, and `default_quantity` was not given.
     needs_default_quantity: bool,
+    /// `update` would solve a problem.
+    needs_update: bool,
+    /// Why `stock` is needed, if it is. Until it is given, `pending` and `updates` are empty.
+    stock_question: Option<String>,
+}
+
+/// The change of one item. Send `new` before `stock`, so that no new unit sells at the old price.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "the schema of `Change`")]
+pub struct ImportUpdate {
+    row: usize,
+    item_id: String,
+    /// The item's title before the change, or else its name.
+    label: String,
+    /// The row is a draft: call `DELETE /v1/items/{item_id}`.
+    remove: bool,
+    /// The values that `new` replaces.
+    #[schema(required = false)]
+    old: ItemEdit,
+    /// The body of `PATCH /v1/items/{item_id}`.
+    #[schema(required = false)]
+    new: ItemEdit,
+    #[schema(required = false)]
+    stock: ImportRestock,
+}
+
+/// One call of `POST /v1/items/{item_id}/units`.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "the schema of a part of `Change`")]
+pub struct ImportRestock {
+    old: u64,
+    new: u64,
+    delta: i64,
+    /// Makes an export's edit apply once, however often it is planned. After `insufficient_stock`, take away what
+    /// is left, with `.0` appended to this key, then `.1` and so on.
+    idempotency_key: Option<String>,
 }
 
 /// One call of `POST /v1/items`.
@@ -118,8 +179,14 @@ pub struct ImportProblem {
             minimum = 0, maximum = 1_000_000_000),
         ("ending_sales" = Option<String>, Query, description = "`regular` or `sale`: the price of a row whose sale will end"),
         ("encoding" = Option<String>, Query, description = "A label such as `windows-1250`, instead of detection"),
-        ("map" = Option<Vec<String>>, Query, description = "`FIELD=HEADER`: read a field from this column. \
+        ("map" = Option<Vec<String>>, Query, max_items = 32, description = "`FIELD=HEADER`: read a field from this column. \
             `ignore=HEADER`: dismiss a column that may state a price, a discount, a currency or a status"),
+        ("update" = Option<bool>, Query,
+            description = "Give your items the file's prices and texts, and take its drafts off sale"),
+        ("stock" = Option<String>, Query,
+            description = "`keep` or `set`: what `update` does with a quantity that differs from the stock"),
+        ("form_labels" = Option<bool>, Query,
+            description = "Name options by their labels on the Import page, instead of as query parameters"),
     ),
     request_body(content = String, content_type = "text/csv",
         description = "At most 4 MiB: a price list, or a Shopify, WooCommerce or Magento export. \
@@ -127,7 +194,7 @@ pub struct ImportProblem {
         example = "name,category,keywords,condition,price,quantity\nDesk lamp,3,lamp light,new,24.90,10"),
     responses(
     (status = 200, description = "The plan, or the file's problems", body = ImportPlan),
-    (status = 400, description = "`malformed_request`: not CSV, no header row, or a bad `map` or `encoding`", body = ProblemBody),
+    (status = 400, description = "`malformed_request`: not CSV, no header row, a bad `map` or `encoding`, or too much text", body = ProblemBody),
 ))]
 pub async fn plan_import(
     context: Context,
@@ -142,49 +209,71 @@ pub async fn plan_import(
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
     let ((caller, permit), file, options) = (admitted?, file?, query.parse::<ImportOptions>()?.into());
     let options = catalog::ImportOptions { shop: Some(context.shop.currency), ..options };
-    let listed = listed(&context.extend_deadline(), caller.user.id).await?;
+    // Without `update`, hashes of the items are enough.
+    let (mut listings, mut listed, mut bytes) = (Listings::default(), Vec::new(), 0);
+    scan(&context.extend_deadline(), caller.user.id, |(id, item, details)| {
+        if options.update {
+            bytes += size_of::<Listed>() + details.bytes();
+            listed.push((id, item, details));
+        } else {
+            listings.insert(id, &item, &details);
+        }
+        let why =
+            || format!("your items exceed {LISTED_MEBIBYTES} MiB; update them with `agora seller import`");
+        if bytes >> 20 < LISTED_MEBIBYTES { Ok(()) } else { Err(Problem::malformed(why())) }
+    })
+    .await?;
     let planning = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let import = Import::read(&file, &options).map_err(Problem::malformed)?;
-        Ok(Json(ImportPlan::new(import, &listed)).into_response())
+        let mut import = Import::read(&file, &options).map_err(Problem::malformed)?;
+        let plan = match import.is_usable() {
+            false => Plan::default(),
+            true if options.update => import.plan(&listed),
+            true => Plan::skipping(import.skip_listed(&listings)),
+        };
+        Ok(Json(ImportPlan::new(import, plan, options.interface)).into_response())
     });
     planning.await.map_err(|_| Problem::internal())?
 }
 
 impl ImportPlan {
-    fn new(mut import: Import, listed: &Listings) -> Self {
-        let skipped = if import.is_usable() { import.skip_listed(listed) } else { 0 };
+    fn new(mut import: Import, plan: Plan, interface: Interface) -> Self {
+        let question = plan.stock_question(interface).filter(|_| import.is_usable());
+        let is_ready = import.is_usable() && question.is_none();
         let step = |item: Offer| ImportStep { idempotency_key: item.idempotency_key(), item };
         let problem = |catalog::Problem { row, column, detail }| ImportProblem { row, column, detail };
         ImportPlan {
-            skipped,
+            skipped: plan.unchanged,
             notes: import.notes(),
             problems: import.take_problems().into_iter().map(problem).collect(),
             problem_count: import.problem_count(),
             needs_default_quantity: import.needs_default_quantity(),
-            pending: if import.is_usable() {
-                import.offers.into_iter().map(step).collect()
-            } else {
-                Vec::new()
-            },
+            needs_update: import.needs_update(),
+            stock_question: question.map(|(why, advice)| format!("Found {why}. {advice}.")),
+            updates: if is_ready { plan.changes } else { Vec::new() },
+            pending: if is_ready { import.offers.into_iter().map(step).collect() } else { Vec::new() },
         }
     }
 }
 
-/// The request's deadline bounds the scan.
-async fn listed(context: &Context, seller_id: u64) -> Result<Listings, Problem> {
-    let (mut listings, mut after) = (Listings::default(), None);
+/// Visits the seller's items. The request's deadline bounds the scan.
+async fn scan(
+    context: &Context,
+    seller_id: u64,
+    mut visit: impl FnMut(Listed) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let mut after = None;
     loop {
         let list = ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after };
         let page =
             lookup::page(&context.databases, context.deadline, query::Body::ListDescribedItems(list)).await?;
         for listed in page.items {
             let (id, item) = row(listed.item.unwrap_or_default());
-            listings.insert(id, &item, &details(listed.details.unwrap_or_default(), listed.category_name));
+            visit((id, item, details(listed.details.unwrap_or_default(), listed.category_name)))?;
         }
         after = page.next_item;
         if after.is_none() {
-            return Ok(listings);
+            return Ok(());
         }
     }
 }

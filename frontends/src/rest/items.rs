@@ -25,8 +25,7 @@ use crate::rest::path::PathId;
 use crate::rest::query::NoQuery;
 use crate::rest::types::{Item, ItemUnits};
 use details::ItemFields;
-use requests::ItemEdit;
-pub use requests::NewItem;
+pub use requests::{ItemEdit, NewItem};
 
 const QUANTITY_MAX: i64 = UNITS_MAX.cast_signed();
 
@@ -68,7 +67,7 @@ pub async fn register(
 
 /// Change the price, name, keywords, condition or details of one of your items.
 #[utoipa::path(patch, path = "/v1/items/{item_id}", tag = "items", security(("session" = [])),
-    operation_id = "change_price", request_body = ItemEdit,
+    operation_id = "edit_item", request_body = ItemEdit,
     params(("item_id" = String, Path, example = "3-17")), responses(
     (status = 200, description = "The changed item", body = Item),
     (status = 403, description = "`not_owner`", body = ProblemBody),

@@ -145,7 +145,7 @@ mod tests {
                  post /purchases/{purchase_id}/lines/{item_id}/cancel, \
                  post /buyers, post /sessions, delete /session, delete /sessions, get /items, get /items/{item_id}, get /cart, \
                  post /cart/items, delete /cart/items/{item_id}, put /saved-cart, delete /cart, post /purchases, \
-                 get /purchases, put /items/{item_id}/feedback, get /sellers/{id}/rating"
+                 get /purchases, get /purchases/{purchase_id}, put /items/{item_id}/feedback, get /sellers/{id}/rating"
             )
         );
     }
@@ -219,7 +219,7 @@ mod tests {
             let described = &api["components"]["schemas"][schema]["properties"][field];
             assert_eq!(bounds(described), (least, most), "{schema}.{field}: {described}");
         }
-        for schema in ["NewItem", "NewPrice"] {
+        for schema in ["NewItem", "ItemEdit"] {
             let limits = [
                 ("sku", SKU_CHARS),
                 ("title", TITLE_CHARS),

@@ -135,6 +135,28 @@ fn the_validator_detects_mismatches() {
 }
 
 #[tokio::test]
+async fn a_generated_client_gets_times_a_category_and_fitting_names() {
+    let cluster = shared();
+    let [sellers, buyers] =
+        [text(&cluster.sellers[0], "/openapi.json").await, text(&cluster.buyers[0], "/openapi.json").await]
+            .map(|(_, body)| serde_json::from_str::<Value>(&body).unwrap());
+    assert_eq!(sellers["paths"]["/v1/items/{item_id}"]["patch"]["operationId"], "edit_item");
+    let choices = &sellers["components"]["schemas"]["NewItem"]["anyOf"];
+    assert_eq!(
+        [&choices[0]["required"], &choices[1]["required"]],
+        [&json!(["category"]), &json!(["category_name"])]
+    );
+    for (name, schema) in
+        [&sellers, &buyers].into_iter().flat_map(|api| api["components"]["schemas"].as_object().unwrap())
+    {
+        for (field, described) in schema["properties"].as_object().into_iter().flatten() {
+            let is_time = field == "at" || field.ends_with("_at");
+            assert_eq!(described["format"] == "date-time", is_time, "{name}.{field}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn seller_responses_conform() {
     let cluster = shared();
     let seller = User::seller(&cluster).await;
@@ -164,6 +186,11 @@ async fn seller_responses_conform() {
     assert_eq!((&plan["pending"], &plan["skipped"]), (&json!([]), &json!(1)));
     let plan = described.call("POST", "/import-plan", sheet("Cup,1,2,3\nJug,1,x,3"), 200).await;
     assert_eq!((&plan["pending"], &plan["problems"][0]["row"]), (&json!([]), &json!(3)));
+    let plan = described.call("POST", "/import-plan?update=true&stock=set", sheet("Mug,1,3,9"), 200).await;
+    assert_eq!(
+        (&plan["updates"][0]["new"]["price"], &plan["updates"][0]["stock"]["new"]),
+        (&json!("3.00"), &json!(9))
+    );
     described.call("POST", "/import-plan", json!("no header"), 400).await;
     described.call("POST", "/import-plan", sheet(&"x".repeat(4 << 20)), 413).await;
     let id = item.as_str().unwrap();
@@ -222,6 +249,7 @@ async fn buyer_responses_conform() {
     let cancel = format!("/purchases/{}/lines/{item}/cancel", purchase.as_str().unwrap());
     described.call("POST", &cancel, json!({}), 200).await;
     described.call("GET", "/purchases", Value::Null, 200).await;
+    described.call("GET", &format!("/purchases/{}", purchase.as_str().unwrap()), Value::Null, 200).await;
     described.call("PUT", &format!("/items/{item}/feedback"), json!({"vote": "up"}), 200).await;
     described.call("DELETE", "/cart", Value::Null, 204).await;
     described.call("DELETE", "/session", Value::Null, 204).await;

@@ -99,6 +99,36 @@ async fn a_shop_export_is_planned_imported_and_then_skipped() {
 }
 
 #[tokio::test]
+async fn an_update_is_planned_with_old_and_new_values_once_the_stock_is_chosen() {
+    let seller = User::seller(&shared()).await;
+    let plan = async |query: &str, rows: &str| {
+        let file = format!("Title,SKU,Price,Qty\n{rows}");
+        seller.api.call("POST", &format!("/import-plan?{query}")).body(file).send().await
+    };
+    let mug = plan("", "Mug,M,5,2").await.ok(200)["pending"][0]["item"].clone();
+    let (id, rows) = (seller.sell(mug).await, "Mug,M,4,7\nJug,J,9,1");
+    let refused = plan("", rows).await.ok(200);
+    assert_eq!(refused["needs_update"], true);
+    assert!(refused["problems"][0]["detail"].as_str().unwrap().contains("use `update=true`"), "{refused}");
+
+    let asking = plan("update=true", rows).await.ok(200);
+    assert!(asking["stock_question"].as_str().unwrap().contains("`stock=keep`"), "{asking}");
+    assert_eq!((&asking["updates"], &asking["pending"]), (&json!([]), &json!([])));
+    plan("update=true&stock=add", rows).await.at_fault("stock");
+
+    let mut change = json!({"row": 2, "item_id": id, "label": "Mug", "remove": false,
+        "old": {"price": "5.00"}, "new": {"price": "4.00"}});
+    let kept = plan("update=true&stock=keep", rows).await.ok(200);
+    assert_eq!((&kept["updates"], &kept["pending"][0]["item"]["sku"]), (&json!([change]), &json!("J")));
+    change["stock"] = json!({"old": 2, "new": 7, "delta": 5, "idempotency_key": null});
+    assert_eq!(plan("update=true&stock=set", rows).await.ok(200)["updates"], json!([change]));
+
+    let invalid = plan("update=true&stock=set", "Mug,M,4,7\nJug,J,9,").await.ok(200);
+    assert_eq!((&invalid["updates"], &invalid["problem_count"]), (&json!([]), &json!(1)));
+    assert_eq!(plan("update=true", "Mug,M,5,2").await.ok(200)["skipped"], 1);
+}
+
+#[tokio::test]
 async fn a_sale_that_will_end_is_planned_only_by_choice() {
     let seller = User::seller(&shared()).await;
     let file = "Title,Price,Sale price,Sale ends,Qty\nMug,9,7,2999-01-01,1".to_owned();

@@ -1,4 +1,5 @@
 // The import form's options, and the query of `POST /import-plan` that they make.
+// Problems and notes quote these labels, from clients/catalog/src/interface.rs.
 
 import { box, h, hint } from "../ui/dom.js";
 import { checkbox, field, select, suggestions, textArea } from "../ui/form.js";
@@ -35,18 +36,6 @@ const COLUMNS = {
   item_id: "Item id",
 };
 const ENDING_SALES = { "": "Report as a problem", regular: "Regular price", sale: "Sale price, for good" };
-const IGNORED = "Columns to ignore";
-/** @type {Record<string, string>} The importer's messages name the flags of the command line. */
-const FLAGS = {
-  "--truncate": "“Cut names”",
-  "--skip-invalid": "“Skip rows with problems”",
-  "--ignore-currency": "“Ignore the file’s currency”",
-  "--default-quantity": "“Default quantity”",
-  "--ending-sales": "“Sales that will end”:",
-  "--encoding": "“Encoding”",
-  "--map": "“Choose columns”",
-  "--update": "“agora seller import --update”",
-};
 
 export function optionFields() {
   const detected = { required: false, placeholder: "Detected" };
@@ -64,6 +53,7 @@ export function optionFields() {
       suggestions(field("Encoding", "encoding", detected), ENCODINGS),
     ),
     select("Sales that will end", "ending_sales", Object.entries(ENDING_SALES)),
+    checkbox("Update items that you already sell", "update"),
     checkbox("Skip rows with problems", "skip_invalid"),
     checkbox("Cut names to 32 characters", "truncate"),
     checkbox("Ignore the file’s currency", "ignore_currency"),
@@ -73,15 +63,15 @@ export function optionFields() {
       h("summary", {}, "Choose columns"),
       hint("Enter the file's header for any column that is not recognized, or a hyphen to ignore a column."),
       box("pairs", ...columns),
-      textArea(IGNORED, "ignore", { placeholder: "One header on each line" }),
+      textArea("Columns to ignore", "ignore", { placeholder: "One header on each line" }),
     ),
   ];
 }
 
 /** @param {Record<string, string>} values */
 export function readOptions(values) {
-  const query = new URLSearchParams();
-  for (const flag of ["truncate", "skip_invalid", "ignore_currency"])
+  const query = new URLSearchParams({ form_labels: "true" });
+  for (const flag of ["update", "truncate", "skip_invalid", "ignore_currency"])
     if (values[flag]) query.set(flag, "true");
   if (values.default_quantity.trim())
     query.set("default_quantity", String(count(values, "default_quantity")));
@@ -95,13 +85,3 @@ export function readOptions(values) {
     if (header.trim()) query.append("map", `ignore=${header.trim()}`);
   return query;
 }
-
-/** @type {(name: string, header: string) => string} */
-const entry = (name, header) =>
-  `“Choose columns” and enter “${header}” under “${name === "ignore" ? IGNORED : `${COLUMNS[name]} column`}”`;
-
-/** @param {string} message */
-export const inFormTerms = (message) =>
-  message.replace(/--map '(\w+)=([^']*)'|(--[a-z-]+)( \w+=(HEADER)?)?/g, (whole, name, header, flag) =>
-    name ? entry(name, header) : (FLAGS[flag] ?? whole),
-  );

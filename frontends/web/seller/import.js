@@ -3,24 +3,32 @@
 /**
  * @typedef {object} Plan
  * @property {import("./upload.js").Step[]} pending
+ * @property {import("./upload.js").Update[]} updates
  * @property {number} skipped
  * @property {string[]} notes
  * @property {{row: number, column: string, detail: string}[]} problems
  * @property {number} problem_count
  * @property {boolean} needs_default_quantity
+ * @property {boolean} needs_update
+ * @property {string | null} stock_question
+ *
+ * @typedef {object} Job A file with its options.
+ * @property {URLSearchParams} options
+ * @property {() => Promise<Plan>} plan
+ * @property {(option: string, value: string) => Promise<void>} choose checks the file again with one more option
  */
 import { call } from "../api/client.js";
 import { Problem } from "../api/problem.js";
 import { box, card, h, hint, link, title } from "../ui/dom.js";
-import { form, submit } from "../ui/form.js";
-import { capitalized, money, nameOf, plural } from "../ui/format.js";
+import { button, form, submit } from "../ui/form.js";
+import { capitalized, plural } from "../ui/format.js";
 import { table } from "../ui/lists.js";
 import { alertBox } from "../ui/messages.js";
-import { inFormTerms, optionFields, readOptions } from "./import-options.js";
-import { upload } from "./upload.js";
+import { optionFields, readOptions } from "./import-options.js";
+import { additions, changes } from "./import-plan.js";
+import { update, upload } from "./upload.js";
 
 const FILE_MEBIBYTES = 4;
-const PREVIEW_ROWS = 10;
 const EXAMPLE = "name,category,keywords,condition,price,quantity\nDesk lamp,3,lamp light,new,24.90,10";
 
 /** @type {import("../ui/router.js").View} */
@@ -32,9 +40,20 @@ export async function importer() {
       result.replaceChildren();
       const options = readOptions(values);
       const file = await read(picker.files?.[0]);
-      const check = () => planOf(file, options);
-      const plan = await check();
-      result.replaceChildren(isRefused(plan, options) ? problems(plan) : preview(plan, options, check));
+      const place = box("");
+      /** @type {Job} */
+      const job = {
+        options,
+        plan: () => call("POST", `/import-plan?${options}`, file),
+        async choose(option, value) {
+          options.set(option, value);
+          const input = chooser.querySelector(`[name=${option}]`);
+          if (input instanceof HTMLInputElement) input.checked = true;
+          replace(place, outcome(await job.plan(), job));
+        },
+      };
+      result.replaceChildren(place);
+      place.append(outcome(await job.plan(), job));
       result.scrollIntoView({ block: "nearest" });
     },
     h("label", {}, "CSV file", picker),
@@ -53,7 +72,7 @@ export async function importer() {
     h("p", {}, "A spreadsheet of your own can look like this:"),
     h("pre", {}, EXAMPLE),
     hint(
-      "Save your spreadsheet as CSV, with commas, semicolons or tabs. Items that you already sell keep their stock, so you can repeat an interrupted import.",
+      "Save your spreadsheet as CSV, with commas, semicolons or tabs. Items that you already sell stay as they are unless you update them, so you can repeat an interrupted import.",
     ),
   );
   return [title("Import"), box("columns even", box("card", chooser), help), result];
@@ -76,82 +95,97 @@ async function read(file) {
   return new Blob([bytes]);
 }
 
-/** @type {(file: Blob, options: URLSearchParams) => Promise<Plan>} */
-async function planOf(file, options) {
-  try {
-    return await call("POST", `/import-plan?${options}`, file);
-  } catch (error) {
-    if (error instanceof Problem) error.message = inFormTerms(error.message);
-    throw error;
-  }
+/**
+ * Moves the focus to the new content, since the button that had it is gone.
+ * @type {(place: Element, content: HTMLElement) => void}
+ */
+function replace(place, content) {
+  place.replaceChildren(Object.assign(content, { tabIndex: -1 }));
+  content.focus({ preventScroll: true });
+  content.scrollIntoView({ block: "start" });
 }
 
-/** @type {(plan: Plan, options: URLSearchParams) => boolean} */
-const isRefused = (plan, options) => plan.problem_count > 0 && !options.has("skip_invalid");
+/** @type {(plan: Plan, job: Job) => HTMLElement} */
+function outcome(plan, job) {
+  if (plan.stock_question) {
+    const keep = button("Keep the stock", () => job.choose("stock", "keep"));
+    const set = button("Set the stock", () => job.choose("stock", "set"));
+    return card("Replace the stock?", h("p", {}, plan.stock_question), box("row", keep, set));
+  }
+  if (!plan.problem_count || job.options.has("skip_invalid")) return preview(plan, job);
+  const alert = alertBox(`The file has ${plural(plan.problem_count, "problem")}. Nothing was imported.`);
+  return box("card stack", alert, ...problemList(plan, job));
+}
 
-/** @param {Plan} plan */
-function problemList({ problems, problem_count, needs_default_quantity }) {
-  const rows = problems.map(({ row, column, detail }) => [`Row ${row}`, column, inFormTerms(detail)]);
+/** @param {Job} job */
+const offerUpdate = (job) =>
+  box(
+    "row",
+    "The file has items that you already sell.",
+    button("Check it as an update", () => job.choose("update", "true"), { className: "primary" }),
+  );
+
+/** @type {(plan: Plan, job: Job) => import("../ui/dom.js").Child[]} */
+function problemList({ problems, problem_count, needs_default_quantity, needs_update }, job) {
+  const rows = problems.map(({ row, column, detail }) => [`Row ${row}`, column, detail]);
   return [
+    needs_update && offerUpdate(job),
     needs_default_quantity &&
+      !needs_update &&
       h("p", {}, "Some rows do not track their stock. Enter a default quantity, and check the file again."),
-    problem_count > 0 && table(["Where", "Column", "Problem"], rows),
+    table(["Where", "Column", "Problem"], rows),
     problem_count > rows.length && hint(`And ${problem_count - rows.length} more.`),
   ];
 }
 
-/** @param {Plan} plan */
-const problems = (plan) =>
-  box(
-    "card stack",
-    alertBox(`The file has ${plural(plan.problem_count, "problem")}. Nothing was imported.`),
-    ...problemList(plan),
-  );
+/** @type {(plan: Plan, verbs: string[], kept?: number) => string} */
+function summary({ pending, updates }, verbs, kept = 0) {
+  const removed = updates.filter(({ remove }) => remove).length;
+  const counts = [pending.length - kept, updates.length - removed, removed];
+  const parts = counts.flatMap((count, at) => (count ? `${verbs[at]} ${plural(count, "item")}` : []));
+  return capitalized(parts.join(", ") || "nothing was changed");
+}
 
-/** @type {(plan: Plan, options: URLSearchParams, check: () => Promise<Plan>) => HTMLElement} */
-function preview(plan, options, check) {
-  const { pending, skipped, problem_count } = plan;
+/** @type {(plan: Plan, job: Job) => HTMLElement} */
+function preview(plan, job) {
+  const { pending, updates, skipped, problem_count } = plan;
   const leftOut =
-    problem_count > 0 && card(`Left out: ${plural(problem_count, "problem")}`, ...problemList(plan));
+    problem_count > 0 && card(`Left out: ${plural(problem_count, "problem")}`, ...problemList(plan, job));
   const notes = [
     skipped > 0 && hint(`Already listed, and left unchanged: ${skipped}.`),
-    ...plan.notes.map(inFormTerms).map(hint),
+    ...plan.notes.map(hint),
   ];
-  if (!pending.length) return box("stack", card("Nothing to import", ...notes), leftOut);
-  const rows = pending
-    .slice(0, PREVIEW_ROWS)
-    .map(({ item }) => [
-      nameOf(item),
-      item.sku,
-      item.category_name ?? String(item.category),
-      capitalized(item.condition),
-      money(item.price),
-      String(item.quantity),
-    ]);
-  const progress = h("progress", {
-    max: pending.length,
-    value: 0,
-    hidden: true,
-    ariaLabel: "Import progress",
-  });
+  const max = pending.length + updates.length;
+  if (!max) {
+    // Only an update compares the quantities.
+    const mayUpdate = skipped > 0 && !plan.needs_update && !job.options.has("update");
+    return box("stack", card("Nothing to import", ...notes, mayUpdate && offerUpdate(job)), leftOut);
+  }
+  const progress = h("progress", { max, value: 0, hidden: true, ariaLabel: "Import progress" });
   const run = async () => {
     Object.assign(progress, { hidden: false, value: 0 });
-    // Planned again, since the preview may be old.
-    const plan = await check();
-    if (isRefused(plan, options)) return element.replaceWith(problems(plan));
-    const edited = await upload(plan.pending, () => progress.value++);
+    // The preview may be old, and only what it shows may be applied.
+    const now = await job.plan();
+    if (JSON.stringify([now.pending, now.updates]) !== JSON.stringify([pending, updates])) {
+      const alert = alertBox("Your items have changed since this plan was shown. Check the new one.");
+      return replace(view, box("stack", alert, outcome(now, job)));
+    }
+    const updated = await update(updates, () => progress.value++);
+    const edited = await upload(pending, () => progress.value++);
     const kept = edited.length
       ? `Imported earlier and edited since, so left unchanged: ${edited.join(", ")}. `
       : "";
-    const text = `Imported ${plural(plan.pending.length - edited.length, "item")}. ${kept}`;
+    const done = summary({ ...plan, updates: updated }, ["imported", "updated", "removed"], edited.length);
+    const text = `${done}. ${kept}`;
     element.replaceWith(h("p", { className: "success", role: "status" }, text, link("#/", "See your items")));
   };
   const element = card(
     "Ready to import",
-    table(["Item", "SKU", "Category", "Condition", "Price", "Quantity"], rows, 2),
-    pending.length > PREVIEW_ROWS && hint(`And ${pending.length - PREVIEW_ROWS} more.`),
+    changes(updates),
+    additions(pending),
     ...notes,
-    form(run, box("row", submit(`Import ${plural(pending.length, "item")}`), progress)),
+    form(run, box("row", submit(summary(plan, ["import", "update", "remove"])), progress)),
   );
-  return box("stack", element, leftOut);
+  const view = box("stack", element, leftOut);
+  return view;
 }

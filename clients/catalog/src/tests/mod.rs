@@ -3,6 +3,7 @@ mod classic;
 mod currencies;
 mod headers;
 mod limits;
+mod plans;
 mod prices;
 mod sheets;
 mod shops;

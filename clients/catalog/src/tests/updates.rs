@@ -8,10 +8,10 @@ use super::shops::SHOPIFY;
 use super::*;
 use crate::{ItemDetails, Listings, NewItem, Restock, Update, write};
 
-type Listed = Vec<(ItemId, NewItem, ItemDetails)>;
+pub type Listed = Vec<(ItemId, NewItem, ItemDetails)>;
 
 /// The file's items as the marketplace would list them, as 7-1, 7-2 and so on.
-fn listed(file: &str) -> Listed {
+pub fn listed(file: &str) -> Listed {
     let offers = valid(file, &ImportOptions::default()).offers.into_iter().zip(1..);
     let list = |(Offer { item, details, .. }, number)| {
         (ItemId { category: 7, number }, NewItem { category: 7, ..item }, details)
@@ -128,7 +128,7 @@ fn an_export_has_only_the_details_in_use() {
 }
 
 /// An export of three chairs, and the listing after all but `left` were sold.
-fn chairs(left: u64) -> (String, Listed) {
+pub fn chairs(left: u64) -> (String, Listed) {
     let mut listed = listed(&format!("{HEADER}\nChair,7,,new,40,3"));
     let csv = export(&listed);
     listed[0].1.quantity = left;

@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 
-use agora_catalog::{Offer, Restock, Update};
+use agora_catalog::{Offer, Plan, Restock, Update};
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 
@@ -50,9 +50,9 @@ pub async fn register(client: &SellerClient, offers: &[Offer]) -> Result<Vec<Ite
 }
 
 /// Clears each change of stock that an earlier run turns out to have made.
-pub async fn update(client: &SellerClient, updates: &mut [Update]) -> Result<(), CliError> {
-    let changes = |update: &&mut Update| update.is_removal || update.has_edits() || update.restock.is_some();
-    let calls = Vec::from_iter(updates.iter_mut().filter(changes)).into_iter().map(async |update| {
+pub async fn update(client: &SellerClient, plan: &mut Plan) -> Result<(), CliError> {
+    let updates = Vec::from_iter(plan.changes.iter_mut().map(|change| &mut change.update));
+    let calls = updates.into_iter().map(async |update| {
         let (row, id) = (update.row, update.id);
         if update.is_removal {
             return client.remove_item(id).await.map_err(stopped_at(row));
@@ -69,7 +69,9 @@ pub async fn update(client: &SellerClient, updates: &mut [Update]) -> Result<(),
         }
         Ok(())
     });
-    each(calls).await.map(drop)
+    each(calls).await?;
+    plan.recount();
+    Ok(())
 }
 
 /// Returns the stock that the change left, in this run or in the earlier one whose response is replayed.

@@ -145,10 +145,8 @@ fn price<'de, D: Deserializer<'de>, T: From<Cents>>(field: D) -> Result<T, D::Er
 
 /// The fields to change: at least one. Null or an empty value clears `sku`, `title`, `description`, `tags` or
 /// `image_url`.
-// Generated clients know it, and its operation, by these names.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewPrice)]
 pub struct ItemEdit {
     /// The price of a unit in the shop's currency, with at most two decimals.
     #[schema(value_type = String, required = false, example = "12.34")]
