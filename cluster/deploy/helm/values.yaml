@@ -15,6 +15,7 @@ shop:
 # Each component reads ca.crt, tls.crt and tls.key from the Secret RELEASE-COMPONENT-tls, and the admin pod and
 # the backups from RELEASE-admin-tls. secrets.sh prints them all.
 # For a component with storage, run `agora add-node` after raising `replicas`, and `agora remove-node` before lowering it.
+# Changing an installed `storage` takes further steps, which `helm upgrade` prints.
 components:
   customer:
     replicas: 5
@@ -61,5 +62,6 @@ env: {}
 backup:
   enabled: true
   schedule: "0 3 * * *"
-  keepDays: 14
+  # How many backups to keep, counting those that you start yourself.
+  keep: 14
   storage: 50Gi

@@ -108,7 +108,8 @@ def scale_up_and_down(release: Release, load: Load) -> None:
 def back_up(release: Release, load: Load) -> None:
     job = release.pod("backup", release.objects["CronJob/agora-backup"]["spec"]["jobTemplate"])
     assert job.start().wait(timeout=300) == 0, job.log.read_text()
-    job.agora("restore /backups/backup.bak --data /tmp/restored")
+    (backup,) = job.volumes["backups"].glob("agora-*Z.bak")
+    job.agora(f"restore /backups/{backup.name} --data /tmp/restored")
     load.survived("the CronJob's backup restores")
 
 

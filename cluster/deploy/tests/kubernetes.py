@@ -31,6 +31,9 @@ SMALL = (
 INSTALL = "helm install agora helm -n shop --set image=REGISTRY/agora"
 UPGRADE = "helm upgrade agora helm -n shop --reset-then-reuse-values"
 ADMIN = "kubectl exec -n shop deploy/agora-admin --"
+RENAME_BACKUPS = (
+    'cd /backups; for f in *[!Z].bak; do mv -n "$f" "$(date -ur "$f" +agora-%Y%m%dT%H%M%SZ.bak)"; done'
+)
 
 
 class Shop:
@@ -96,7 +99,7 @@ def install(shop: Shop, steps: list[str]) -> Load:
     if "upgrade" in steps:
         archive = f"git -C '{REPOSITORY}' archive {RELEASED}:cluster/deploy/helm"
         shell(f"mkdir ~/released; {archive} | tar -xC ~/released")
-        values = "image=previous,components.financial.replicas=1"
+        values = "image=previous,components.financial.replicas=1,backup.keepDays=30"
         shell(f"helm install agora ~/released -n shop --set {values} {SMALL}")
     else:
         shell(f"{documented(INSTALL)} {SMALL}")
@@ -111,14 +114,37 @@ def install(shop: Shop, steps: list[str]) -> Load:
     return Load(client, {role: [f"https://{it}:8443" for it in hosts[role]] for role in hosts}, "/tmp/ca.pem")
 
 
+def run_the_backup_job() -> list[str]:
+    """Returns the files on the volume."""
+    typed("kubectl create job -n shop --from=cronjob/agora-backup now")
+    until(
+        "the job has succeeded", lambda: shell("kubectl get -n shop job/now -o jsonpath={.status.succeeded}")
+    )
+    shell("kubectl delete -n shop job/now")
+    return typed(f"{ADMIN} ls /backups").split()
+
+
+def adopt_the_released_backup(name: str, load: Load) -> None:
+    """Takes the changelog's step for a backup that is named after its pod."""
+    assert name in run_the_backup_job()
+    shell(f"{ADMIN} sh -c '{RENAME_BACKUPS}'")
+    renamed = set(shell(f"{ADMIN} ls /backups").split())
+    (kept,) = run_the_backup_job()
+    assert len(renamed) == 2 and not renamed & {name, kept}, renamed
+    load.survived("the released chart's backup was pruned, but only once it was renamed")
+
+
 def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
+    (backup,) = run_the_backup_job()
     cut = [shop.kubelet.workers[f"agora-product-{ordinal}"] for ordinal in (0, 1)]
     for worker in cut:
         worker.pod.interface.drop_packets(except_port=9100)
     until("two nodes are unready", lambda: not any(worker.ready_since for worker in cut))
     before = shop.uids("product")
-    with shop.safe_rollout():
+    with refused("add --set backup.keep=N,backup.keepDays=null"):
         shell(f"{UPGRADE} --set image=REGISTRY/agora")
+    with shop.safe_rollout():
+        shell(f"{UPGRADE} --set image=REGISTRY/agora --set backup.keep=1,backup.keepDays=null")
         until("the other groups are updated", lambda: shop.is_updated("customer", "financial"), 600)
         assert shop.uids("product") == before
         log = typed("kubectl logs -n shop deploy/agora-rollout")
@@ -129,6 +155,7 @@ def upgrade_with_two_nodes_unready(shop: Shop, load: Load) -> None:
         shop.wait_healthy()
     assert not set(before.values()) & set(shop.uids("product").values())
     load.survived(f"upgraded from the chart of {RELEASED}, one pod at a time")
+    adopt_the_released_backup(backup, load)
     grow_the_ledger(shop, load)
 
 
@@ -205,6 +232,43 @@ def roll_out_a_bad_image(shop: Shop, load: Load) -> None:
     load.survived("it was rolled back")
 
 
+def bind_claims(shop: Shop) -> None:
+    """In place of a provisioner: a claim can grow only if it is bound and its class allows it."""
+    kind = {"metadata": {"name": "expanding"}, "provisioner": "test", "allowVolumeExpansion": True}
+    shop.plane.call("POST", "apis/storage.k8s.io/v1/storageclasses", kind)
+    for claim in ("agora-backups", *(f"data-{pod}" for pod in shop.uids(*GROUPS))):
+        path = f"{shop.kubelet.api}/persistentvolumeclaims/{claim}"
+        shop.plane.call("PATCH", path, {"spec": {"storageClassName": "expanding"}})
+        shop.plane.call("PATCH", f"{path}/status", {"status": {"phase": "Bound"}})
+
+
+def change_the_storage(shop: Shop, load: Load) -> None:
+    def size(claim: str) -> str:
+        return shell(f"kubectl get -n shop pvc/{claim} -o jsonpath={{.spec.resources.requests.storage}}")
+
+    bind_claims(shop)
+    before, history = shop.uids(*GROUPS, "seller", "buyer"), shell("helm history agora -n shop")
+    with refused("components.product.storage is 20Gi, and a volume can't shrink"):
+        shell(f"{UPGRADE} --set components.product.storage=21G")
+    with refused("backup.storage must be at least 50Gi"):
+        shell(f"{UPGRADE} --set backup.storage=49Gi")
+    grow = f"{UPGRADE} --set components.product.storage=30.5Gi,components.financial.storage=1Ti"
+    advice = shell(f"! {grow} 2>&1")
+    assert "can't change `storage`" in advice, advice
+    assert shell("helm history agora -n shop") == history
+    shell("\n".join(line for line in advice.splitlines() if line.startswith("  kubectl")))
+    shell(grow)
+    shop.wait_healthy()
+    # The API server has rewritten 30.5Gi, and neither spelling of a size is a change.
+    shell(f"{UPGRADE} --set components.customer.storage=20480Mi,backup.storage=60Gi")
+    time.sleep(SETTLE_SECONDS)
+    for group, expected in {"customer": "20Gi", "product": "31232Mi", "financial": "1Ti"}.items():
+        assert {size(f"data-{pod}") for pod in shop.uids(group)} == {expected}
+    assert size("agora-backups") == "60Gi"
+    assert shop.uids(*GROUPS, "seller", "buyer") == before
+    load.survived("a change of storage was refused; its steps grew the volumes, and restarted nothing")
+
+
 def use_the_service_names(shop: Shop, load: Load) -> None:
     for role in ("buyer", "seller"):
         pod = shop.kubelet.workers[f"agora-{role}-0"].pod
@@ -234,11 +298,7 @@ def revoke(shop: Shop, load: Load) -> None:
 
 def restore_in_place(shop: Shop, load: Load) -> int:
     bought = load.finish()
-    typed("kubectl create job -n shop --from=cronjob/agora-backup now")
-    until(
-        "the job has succeeded", lambda: shell("kubectl get -n shop job/now -o jsonpath={.status.succeeded}")
-    )
-    (name,) = typed(f"{ADMIN} ls /backups").split()
+    (name,) = run_the_backup_job()
     shell(documented(f"(umask 077; {ADMIN} cat /backups/NAME.bak > ~/shop.bak)").replace("NAME.bak", name))
     assert shell("stat -c %a ~/shop.bak").strip() == "600"
     load.resume()
@@ -291,6 +351,7 @@ STEPS = {
     "frontends": scale_the_frontends,
     "groups": scale_the_groups,
     "bad-image": roll_out_a_bad_image,
+    "storage": change_the_storage,
     "names": use_the_service_names,
     "revoke": revoke,
     "restore": restore,

@@ -75,6 +75,13 @@ volumeMounts:
   - {name: tmp, mountPath: /tmp}
 {{- end }}
 
+{{/* Takes a size. The API server rewrites sizes, such as 1.5Gi to 1536Mi, so only their bytes compare. */}}
+{{- define "agora.bytes" -}}
+{{- $factors := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 }}
+{{- $unit := regexFind "[kKMGT]i?$" (toString .) }}
+{{- mulf (toString . | trimSuffix $unit) (get $factors $unit | default 1) | int64 }}
+{{- end }}
+
 {{/* Takes the root context and a size. */}}
 {{- define "agora.claim" -}}
 accessModes: [ReadWriteOnce]

@@ -35,12 +35,7 @@ spec:
                   labelSelector: {matchLabels: {{ include "agora.labels" (list . "admin") | fromYaml | toJson }}}
           restartPolicy: Never
           containers:
-            - command:
-                - sh
-                - -ec
-                - |
-                  agora backup /backups/$(POD_NAME).bak --config cluster.toml
-                  find /backups -maxdepth 1 -name '*.bak' -mtime +{{ int .Values.backup.keepDays }} -delete
+            - command: [agora, backup, /backups, --keep, {{ int .Values.backup.keep | quote }}, --config, cluster.toml]
               {{- include "agora.container" . | nindent 14 }}
                 - {name: backups, mountPath: /backups}
 {{- end }}

@@ -21,3 +21,39 @@
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- /* Kubernetes refuses to change a StatefulSet's claim template, but only after Helm has applied the rest. */}}
+{{- $steps := list }}
+{{- range $component, $values := .Values.components }}
+{{- $name := printf "%s-%s" $.Release.Name $component }}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+{{- range dig "spec" "volumeClaimTemplates" list $set }}
+{{- $installed := .spec.resources.requests.storage }}
+{{- $growth := sub (include "agora.bytes" $values.storage) (include "agora.bytes" $installed) }}
+{{- if lt $growth 0 }}
+{{- fail (printf "components.%s.storage is %s, and a volume can't shrink: back up, install a new release, and run restore.sh" $component $installed) }}
+{{- else if gt $growth 0 }}
+{{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $values.storage))) | toJson }}
+{{- range until (int $set.spec.replicas) }}
+{{- $steps = append $steps (printf "kubectl patch -n %s pvc/data-%s-%d -p '%s'" $.Release.Namespace $name . $patch) }}
+{{- end }}
+{{- $steps = append $steps (printf "kubectl delete -n %s statefulset/%s --cascade=orphan" $.Release.Namespace $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- with $steps }}
+{{- $otherwise := "If the storage class does not allow expansion, back up, install a new release, and run restore.sh instead." }}
+{{- fail (printf "an upgrade alone can't change `storage`. Run these commands, which stop no pod, and then repeat it:\n  %s\n%s" (join "\n  " .) $otherwise) }}
+{{- end }}
+
+{{- if .Values.backup.enabled }}
+{{- if .Values.backup.keepDays }}
+{{- fail "backup.keepDays has become backup.keep, a number of backups: add --set backup.keep=N,backup.keepDays=null" }}
+{{- end }}
+{{- if lt (int .Values.backup.keep) 1 }}{{ fail "backup.keep must be at least 1" }}{{ end }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "%s-backups" .Release.Name) }}
+{{- $installed := dig "spec" "resources" "requests" "storage" "0" $claim }}
+{{- if lt (sub (include "agora.bytes" .Values.backup.storage) (include "agora.bytes" $installed)) 0 }}
+{{- fail (printf "backup.storage must be at least %s, since a volume can't shrink" $installed) }}
+{{- end }}
+{{- end }}
