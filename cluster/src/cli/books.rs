@@ -1,6 +1,7 @@
-//! The books of a running cluster: `audit` checks them, and `export` writes one table to standard output.
+//! The books: `audit` checks them, and `export` writes one table to standard output.
 
 use std::io::{self, BufWriter, ErrorKind, IsTerminal};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use agora_admin::out;
@@ -8,7 +9,7 @@ use agora_backup::{Archive, Audit, Books, Format, Table};
 use anyhow::Context;
 use clap::Args;
 
-use crate::cli::target::SourceArgs;
+use crate::cli::target::{SourceArgs, open_backup, with_archive};
 
 #[derive(Debug, Args)]
 pub struct AuditArgs {
@@ -51,18 +52,25 @@ pub struct ExportArgs {
     /// The output format.
     #[arg(long, default_value = "csv")]
     format: Format,
+    /// Read this backup instead of a running cluster. `-` is standard input.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "config"])]
+    from: Option<PathBuf>,
     #[command(flatten)]
     source: SourceArgs,
 }
 
 pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
-    let ExportArgs { table, format, source } = args;
+    let ExportArgs { table, format, from, source } = args;
     // Progress would overwrite the rows.
     let doing = (!io::stdout().is_terminal()).then_some("exporting");
     let export = move |archive: &mut Archive| {
         Ok(agora_backup::export(archive, table, format, &mut BufWriter::new(out::private()?)))
     };
-    match source.with_snapshot(doing, export).await? {
+    let exported = match from {
+        Some(file) => with_archive(open_backup(&file, &std::env::temp_dir()).await?, doing, export).await?,
+        None => source.with_snapshot(doing, export).await?,
+    };
+    match exported {
         // The reader closed the pipe, as with `| head`.
         Err(error) if error.downcast_ref().map(io::Error::kind) == Some(ErrorKind::BrokenPipe) => {}
         outcome => outcome.context("the export is incomplete")?,

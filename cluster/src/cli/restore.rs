@@ -1,19 +1,17 @@
 //! `restore`: creates a data directory from a backup, or only checks the backup.
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agora_admin::addresses::is_local;
 use agora_admin::{INTERRUPTED, listen, out};
-use agora_backup::{Archive, Books};
+use agora_backup::Books;
 use agora_runtime::ClusterConfig;
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::Args;
-use indicatif::ProgressBar;
 
 use crate::cli::recover::quoted;
-use crate::cli::target::with_archive;
+use crate::cli::target::{is_standard_input, open_backup, with_archive};
 use crate::cli::{books, progress};
 
 #[derive(Debug, Args)]
@@ -37,7 +35,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
     agora_backup::check_target(&data).with_context(|| format!("can't restore into {}", data.display()))?;
     // The system's temporary directory may be in RAM.
     let spool = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    let mut archive = open(&args.file, spool).await?;
+    let mut archive = open_backup(&args.file, spool).await?;
     let target = ClusterConfig { data, ..config.map_or_else(|| archive.config(), Ok)? };
     let shutdown = listen()?;
     let loaded = progress::of_archive("restoring", &archive);
@@ -66,31 +64,14 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<ExitCode> {
 }
 
 async fn check(file: &Path) -> anyhow::Result<ExitCode> {
-    let mut archive = open(file, &std::env::temp_dir()).await?;
-    let cluster = archive.config()?.cluster;
+    let mut archive = open_backup(file, &std::env::temp_dir()).await?;
+    let (cluster, taken) = (archive.config()?.cluster, archive.taken());
     let audit = with_archive(archive, Some("checking"), |archive| Ok(Books::read(archive)?.audit())).await?;
     out::line(&format!("The backup of cluster {cluster:?} is intact."));
+    out::line(&match taken.map(humantime::format_rfc3339_seconds) {
+        Some(at) => format!("It was taken at {at}."),
+        None => "An earlier release took it, and recorded no time.".into(),
+    });
     books::print(&audit);
     Ok(if audit.balanced { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-fn is_standard_input(file: &Path) -> bool {
-    file.as_os_str() == "-"
-}
-
-async fn open(file: &Path, spool: &Path) -> anyhow::Result<Archive> {
-    let (file, spool) = (file.to_owned(), spool.to_owned());
-    if !is_standard_input(&file) {
-        let opened = tokio::task::spawn_blocking(move || Archive::open(&file));
-        return progress::show(|| "verifying the backup".into(), opened).await?;
-    }
-    ensure!(
-        !std::io::stdin().is_terminal(),
-        "standard input is a terminal: redirect it, or give a file name"
-    );
-    let counter = ProgressBar::hidden();
-    let input = counter.wrap_read(std::io::stdin());
-    let read = tokio::task::spawn_blocking(move || Archive::from_stream(input, &spool));
-    let message = || format!("reading the backup: {} so far", out::bytes(counter.position()));
-    progress::show(message, read).await?.context("can't use standard input")
 }

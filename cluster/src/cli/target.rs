@@ -1,18 +1,20 @@
-//! Which cluster a command addresses: by its data directory or by its file.
+//! Which cluster a command addresses: by its data directory, by its file, or as a backup.
 //!
 //! [`DataArgs`] is for commands on its processes, and [`SourceArgs`] for those that read or change its data.
 
-use std::path::PathBuf;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agora_admin::{Access, Checksums, INTERRUPTED, Members, Prober, listen, with_recorded_changes};
+use agora_admin::{Access, Checksums, INTERRUPTED, Members, Prober, listen, out, with_recorded_changes};
 use agora_backup::Archive;
 use agora_db_client::{Database, Schema};
 use agora_launcher::fetch_status;
 use agora_proto::parse_time;
 use agora_runtime::{ClusterConfig, Role};
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
+use indicatif::ProgressBar;
 
 use crate::cli::progress;
 
@@ -136,4 +138,26 @@ pub async fn with_archive<T: Send + 'static>(
 /// A client of one database, for the operator.
 pub fn connect<S: Schema>(file: &ClusterConfig, role: Role) -> anyhow::Result<Database<S>> {
     Ok(Access::for_cluster(file)?.database(file, role).patient())
+}
+
+pub fn is_standard_input(file: &Path) -> bool {
+    file.as_os_str() == "-"
+}
+
+/// Verifies a backup. One on standard input is copied to `spool`.
+pub async fn open_backup(file: &Path, spool: &Path) -> anyhow::Result<Archive> {
+    let (file, spool) = (file.to_owned(), spool.to_owned());
+    if !is_standard_input(&file) {
+        let opened = tokio::task::spawn_blocking(move || Archive::open(&file));
+        return progress::show(|| "verifying the backup".into(), opened).await?;
+    }
+    ensure!(
+        !std::io::stdin().is_terminal(),
+        "standard input is a terminal: redirect it, or give a file name"
+    );
+    let counter = ProgressBar::hidden();
+    let input = counter.wrap_read(std::io::stdin());
+    let read = tokio::task::spawn_blocking(move || Archive::from_stream(input, &spool));
+    let message = || format!("reading the backup: {} so far", out::bytes(counter.position()));
+    progress::show(message, read).await?.context("can't use standard input")
 }

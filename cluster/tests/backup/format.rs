@@ -20,6 +20,12 @@ async fn format_1_restores_and_exports_everything() {
     let exported = tables.map(|table| done(&["export", table, "--format", "csv"], &file.data));
     let path = Path::new(FIXTURE).with_extension("txt");
     assert_eq!(exported.concat(), fs::read_to_string(path).unwrap());
+    let fixtures = Path::new(FIXTURE).parent().unwrap();
+    assert_eq!(
+        tables.map(|table| run_in(fixtures, &format!("export {table} --from format-1.bak")).1),
+        exported
+    );
+    assert!(run_in(fixtures, "restore format-1.bak --check").1.contains("recorded no time"));
     assert_eq!(
         rows("accounts", &file.data)[0],
         serde_json::json!({"role": "buyer", "account_id": 1, "username": "ada", "display_name": "@Ada", "items_purchased": 3})

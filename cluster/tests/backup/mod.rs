@@ -5,6 +5,7 @@ mod format;
 mod hot;
 mod recover;
 mod refunds;
+mod scheduled;
 mod streams;
 mod waiting;
 

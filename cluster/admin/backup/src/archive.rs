@@ -5,6 +5,7 @@
 //! ```
 //!
 //! A database section is a sequence of batches, each a u32 length and a protobuf `Records`. The records are opaque here.
+//! The configuration is a cluster file. Its first line may be the comment `# taken TIME`, in RFC 3339.
 
 use std::fmt;
 use std::fs::File;
@@ -12,6 +13,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
 
 use agora_group::{List, catch_history_failure, check_lists, temporary_history};
 use agora_machine::{History, Record, StateMachine};
@@ -25,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 const MAGIC: &[u8; 8] = b"AGORABAK";
 const FORMAT: u32 = 1;
+const TAKEN: &str = "# taken ";
 const HEADER_BYTES: u64 = 12;
 const SECTIONS: usize = 4;
 const CHECKSUM_BYTES: u64 = 32;
@@ -91,6 +94,11 @@ impl<W: Write> Writer<W> {
         self.checksum.update(bytes);
         self.out.write_all(bytes)
     }
+}
+
+/// The first section of a backup whose cut was taken just now.
+pub(crate) fn config_section(cluster_file: &str) -> Bytes {
+    format!("{TAKEN}{}\n{cluster_file}", humantime::format_rfc3339_seconds(SystemTime::now())).into()
 }
 
 /// Encodes a batch of at most [`BATCH_BYTES_MAX`] for a database section.
@@ -238,6 +246,12 @@ impl Archive {
             Ok(config)
         };
         read().context("can't load the backup's configuration")
+    }
+
+    /// When it was taken. `None` if an earlier release took it.
+    pub fn taken(&mut self) -> Option<SystemTime> {
+        let first = self.section(Section::Config).ok()?.take(CONFIG_BYTES_MAX).lines().next()?.ok()?;
+        humantime::parse_rfc3339(first.strip_prefix(TAKEN)?).ok()
     }
 
     pub(crate) fn section(&mut self, section: Section) -> io::Result<impl BufRead + '_> {

@@ -21,6 +21,7 @@ pub async fn backup(
     timeout: Duration,
     progress: Progress<'_>,
 ) -> anyhow::Result<u64> {
+    ensure!(!path.is_dir(), "{} is a directory: add --keep N, or give a file name", path.display());
     ensure!(path.symlink_metadata().is_err(), "{} already exists: choose another name", path.display());
     let failed = || format!("can't write {}", path.display());
     let absolute = std::path::absolute(path).with_context(failed)?;

@@ -4,6 +4,7 @@
 //! - `pinned`: one node's snapshot, as a stream of records;
 //! - `cut`: pins the three stores at one consistent point;
 //! - `transfer`, `create`, `partial`: stream a cut into an archive;
+//! - `rotation`: a directory that keeps the latest backups;
 //! - `archive`: the file format;
 //! - `restore`: turns an archive into a data directory;
 //! - `books`, `audit`, `export`: read, check and print an archive's contents;
@@ -22,6 +23,7 @@ mod partial;
 mod pinned;
 mod rebuild;
 mod restore;
+mod rotation;
 mod transfer;
 
 pub use archive::{Archive, Section};
@@ -31,4 +33,5 @@ pub use create::{backup, backup_to_stream, snapshot, snapshot_with_ledger};
 pub use export::{Format, Table, export};
 pub use rebuild::Rebuilt;
 pub use restore::{check_target, restore};
+pub use rotation::rotate;
 pub use transfer::Progress;

@@ -10,7 +10,7 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::archive::{Section, Writer, encode_batch};
+use crate::archive::{Section, Writer, config_section, encode_batch};
 use crate::cut::{Coordinator, Cut};
 
 const TRANSFERS_MAX: usize = 4;
@@ -46,13 +46,13 @@ pub(crate) async fn transfer(
     if let Some(tls) = &mut archived.tls {
         tls.make_absolute()?;
     }
-    let config = Bytes::from(archived.to_toml()?);
+    let config = archived.to_toml()?;
     let mut transfers = 1;
     loop {
         let cut = take_cut(Coordinator::new(cluster, rebuilt)?, timeout).await?;
         let ((chunks, queued), file) = (mpsc::channel(CHUNKS_QUEUED), file.try_clone()?);
         let writer = tokio::task::spawn_blocking(move || write(&file, queued, destination));
-        let downloaded = download(config.clone(), cut, Sink { chunks, bytes: 0, progress }).await;
+        let downloaded = download(config_section(&config), cut, Sink { chunks, bytes: 0, progress }).await;
         let size = writer.await?.context("can't write the snapshot")?;
         match downloaded {
             Err(error) if transfers < TRANSFERS_MAX && destination != Destination::Stream => {
