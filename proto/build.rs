@@ -44,8 +44,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("call_names.rs"), format!("|call| match call {{\n{call_names}_ => None }}"))?;
     let builder = tonic_prost_build::configure()
         .bytes(".")
-        // It would more than double the size of every response.
+        // Each would more than double the size of every response.
         .boxed(".agora.v1.customer.Response.body.sold_line")
+        .boxed(".agora.v1.customer.Response.body.order")
+        .boxed(".agora.v1.customer.Response.body.account_record")
         .skip_debug([".agora.v1.customer.Address"])
         .codec_path("crate::codec::Batching");
     Ok(builder.compile_fds(files)?)

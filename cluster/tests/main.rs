@@ -31,6 +31,7 @@ mod skip;
 #[path = "../../db-node/tests/small_disk.rs"]
 mod small_disk;
 mod strays;
+mod support;
 mod tls;
 #[path = "common/tool.rs"]
 mod tool;

@@ -1,6 +1,5 @@
-//! Authorization: which certificate role may call which gRPC method, and send which command.
+//! Authorization: which certificate role may call which gRPC method.
 
-use agora_machine::Sender;
 use agora_net::{Caller, CertRole, Guard, Proof};
 
 /// The guard of a node whose peers have this role.
@@ -8,7 +7,7 @@ pub(crate) fn guard(proof: &Proof, peers: CertRole) -> Guard {
     Guard::new(proof, move |caller, path| authorize(caller, path, peers))
 }
 
-fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> {
+fn authorize(caller: &Caller, path: &str, peers: CertRole) -> Result<(), String> {
     match path {
         "/agora.v1.database.Database/Status" => Ok(()),
         _ if path.starts_with("/grpc.reflection.") || path.starts_with("/agora.v1.alarm.") => Ok(()),
@@ -32,12 +31,6 @@ fn authorize(caller: Caller, path: &str, peers: CertRole) -> Result<(), String> 
     }
 }
 
-/// Checks a call by its row in the database's table, which is looked up only for a caller that could be refused.
-pub(crate) fn authorize_call(caller: Caller, sender: impl FnOnce() -> Sender) -> Result<(), String> {
-    let is_operator = matches!(caller, Caller::Plain | Caller::Tls(Some(CertRole::Admin)));
-    if is_operator || sender() == Sender::Frontend { Ok(()) } else { caller.require(&[CertRole::Admin]) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -45,8 +38,8 @@ mod tests {
     #[test]
     fn only_an_admin_sends_commands_to_the_ledger_and_only_its_members_replicate() {
         let roles = [CertRole::Admin, CertRole::Frontend, CertRole::Financial, CertRole::Product];
-        let allowed =
-            |path| roles.map(|role| authorize(Caller::Tls(Some(role)), path, CertRole::Financial).is_ok());
+        let caller = |role| Caller { role: Some(role), ..Caller::default() };
+        let allowed = |path| roles.map(|role| authorize(&caller(role), path, CertRole::Financial).is_ok());
         assert_eq!(allowed("/agora.v1.database.Database/Pipeline"), [true, false, false, false]);
         assert_eq!(allowed("/agora.v1.news.News/Follow"), [true, true, false, false]);
         assert_eq!(allowed("/agora.v1.peer.Peer/Link"), [false, false, true, false]);

@@ -29,6 +29,7 @@ mod member;
 mod monitor;
 mod new_shop;
 mod node;
+mod operator_log;
 mod probes;
 mod repair;
 pub mod service;

@@ -31,6 +31,7 @@ mod withdrawals;
 pub use auth::passwords::hash_password;
 #[cfg(fuzzing)]
 pub use payment::fuzz::fuzz_soap_reply;
+pub use rest::{Purchase, Sale};
 #[cfg(fuzzing)]
 pub use tcp::fuzz::fuzz_tcp;
 

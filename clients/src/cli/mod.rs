@@ -27,6 +27,7 @@ use std::process::ExitCode;
 
 use crate::{Buyer, Seller};
 pub use reader::reader_gone;
+pub use table::printable;
 
 /// Runs the `buyer` CLI. The first argument is the program name.
 pub fn buyer_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {

@@ -31,9 +31,9 @@ pub struct AccountArgs {
     #[arg(ignore_case = true)]
     role: UserRole,
     /// Its username.
-    username: String,
+    pub username: String,
     #[command(flatten)]
-    source: SourceArgs,
+    pub source: SourceArgs,
 }
 
 pub async fn set_disabled(account: AccountArgs, disabled: bool) -> anyhow::Result<ExitCode> {
@@ -80,7 +80,7 @@ fn check_password(password: &str, min: usize) -> anyhow::Result<()> {
 }
 
 impl AccountArgs {
-    fn role(&self) -> i32 {
+    pub fn role(&self) -> i32 {
         i32::from(if self.role == UserRole::Buyer { common::Role::Buyer } else { common::Role::Seller })
     }
 }

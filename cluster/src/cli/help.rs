@@ -7,7 +7,7 @@ const GROUPS: [(&str, &str); 4] = [
     ("Run", "demo up status logs console trace stop init serve bench completions"),
     ("Break", "kill pause resume restart chaos"),
     ("Operate", "health backup restore recover audit add-node remove-node replace-node cert rotate-jwt-key"),
-    ("Shop", "buyer seller export reset-password disable-account enable-account"),
+    ("Shop", "buyer seller order account refund export reset-password disable-account enable-account"),
 ];
 
 /// Call it after the last subcommand is added.

@@ -18,6 +18,7 @@ mod request;
 mod restore;
 mod serve;
 mod status;
+mod support;
 mod table;
 mod target;
 mod trace;
@@ -127,8 +128,16 @@ enum Command {
     Restore(restore::RestoreArgs),
     /// Check stock, purchases, charges, refunds and owners across the running cluster's stores; exit 1 on a mismatch.
     Audit(books::AuditArgs),
-    /// Write the running cluster's items, accounts, purchases, charges or refunds to standard output.
+    /// Write the items, accounts, purchases, charges or refunds of the running cluster, or of a backup, to standard output.
     Export(books::ExportArgs),
+    /// Show one order: its lines, address, buyer, sellers and charge. Exit 1 if there is none.
+    Order(support::OrderArgs),
+    /// Show one account, with its latest purchases or sales. Exit 1 if there is none.
+    Account(support::LookUpArgs),
+    /// Pay an order or one of its lines back, whatever has become of its seller.
+    ///
+    /// A line is refunded once. The frontends finish a refund that is recorded, even if this command is interrupted.
+    Refund(support::RefundArgs),
     /// Give an account a new password, and end its sessions.
     ///
     /// It asks for the password, or takes it from AGORA_NEW_PASSWORD or from a line of standard input. A disabled
@@ -339,6 +348,9 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::RotateJwtKey(args) => account::rotate(args).await,
         Command::Audit(args) => books::audit(args).await,
         Command::Export(args) => books::export(args).await,
+        Command::Order(args) => support::order(args).await,
+        Command::Account(args) => support::account(args).await,
+        Command::Refund(args) => support::refund(args).await,
         Command::Health(args) => status::health(args).await,
         Command::Console(args) => console::console(args).await,
         Command::Trace(args) => trace::trace(args).await,

@@ -249,11 +249,19 @@ async fn bad_client_certificates_are_refused_with_their_cause_and_change_nothing
     assert!(site.run("audit").contains("accounts: 1,"));
 
     until_version(&site.file, agora_machine::CLUSTER_VERSION);
-    for words in ["disable-account buyer tlsbuyer-1", "enable-account buyer tlsbuyer-1", "rotate-jwt-key"] {
+    for words in [
+        "account buyer tlsbuyer-1",
+        "disable-account buyer tlsbuyer-1",
+        "enable-account buyer tlsbuyer-1",
+        "rotate-jwt-key",
+    ] {
         let (code, why) = run_in(site.home.path(), &format!("{words} --config frontend.toml"));
         assert!(code == 1 && why.contains("has the role frontend, but admin is required"), "{why}");
         site.run(words);
     }
+    until("a node names the operator", || {
+        site.run("logs -n 10000").contains(r#"who="OU=admin,CN=admin at 127.0.0.1" what="rotate-jwt-key""#)
+    });
 }
 
 #[allow(deprecated, reason = "ring is the only provider in this build")]

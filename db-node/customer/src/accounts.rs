@@ -1,6 +1,6 @@
 //! Buyer and seller accounts. Usernames and ids are unique per role.
 
-use agora_proto::common::{Code, Refusal};
+use agora_proto::common::{self, Code, Refusal};
 use agora_proto::limits::{DISPLAY_NAME_CHARS, USERNAME_CHARS};
 use agora_proto::v1::customer::{
     Account, AccountCreated, CreateAccount, Credentials, GetAccount, GetCredentials, response::Body,
@@ -36,19 +36,20 @@ impl CustomerDb {
 
     pub(crate) fn get_account(&self, query: GetAccount) -> Result<Body, Refusal> {
         let role = validate::role(query.role)?;
-        let Some(row) = self.accounts.rows.get(&UserKey { role, id: query.user_id }) else {
-            return Err(match role {
-                Role::Seller => Refusal::new(Code::SellerNotFound, "there is no seller of that id"),
-                Role::Buyer => Refusal::field("user_id", "there is no buyer of that id"),
-            });
-        };
-        Ok(Body::Account(Account {
-            role: query.role,
-            user_id: query.user_id,
+        self.account(UserKey { role, id: query.user_id }).map(Body::Account).ok_or_else(|| match role {
+            Role::Seller => Refusal::new(Code::SellerNotFound, "there is no seller of that id"),
+            Role::Buyer => Refusal::field("user_id", "there is no buyer of that id"),
+        })
+    }
+
+    pub(crate) fn account(&self, user: UserKey) -> Option<Account> {
+        self.accounts.rows.get(&user).map(|row| Account {
+            role: common::Role::from(user.role).into(),
+            user_id: user.id,
             username: row.username.clone(),
             display_name: row.display_name.clone(),
             items_purchased: row.items_purchased,
-        }))
+        })
     }
 
     pub(crate) fn get_credentials(&self, query: &GetCredentials) -> Result<Body, Refusal> {

@@ -4,7 +4,7 @@ use agora_machine::OnFullDisk::{Refused, Runs};
 use agora_machine::Reads::{History, Memory};
 use agora_machine::Sender::{Frontend, Operator};
 use agora_machine::{
-    CHECKOUT, CommandRow, EDITS, EVENTS, FIRST_CLUSTER_VERSION as FIRST, OPERATIONS, ORDERS, QueryRow,
+    CHECKOUT, CommandRow, EDITS, EVENTS, FIRST_CLUSTER_VERSION as FIRST, OPERATIONS, ORDERS, QUOTES, QueryRow,
 };
 use agora_proto::v1::customer::{BeginOrder, command, query};
 use bytes::Bytes;
@@ -68,6 +68,7 @@ pub(crate) fn command_row(command: &command::Body) -> CommandRow<Dedup<'_>> {
         Checkout(it) => (CHECKOUT, Frontend, History, Runs, PriorityKey(buyer(it.order.as_ref()))),
         SetTracking(it) => (CHECKOUT, Frontend, History, Runs, Key(Session(&it.token_hash))),
         ResetPassword(_) => (CHECKOUT, Operator, Memory, Runs, Key(Anonymous)),
+        RefundLines(_) => (QUOTES, Operator, History, Runs, Inherent),
     };
     CommandRow { since, sender, reads, on_full_disk, dedup }
 }
@@ -104,6 +105,9 @@ pub(crate) fn query_row(query: &query::Body) -> QueryRow {
         GetPurchaseDetails(_) => (FIRST, Frontend, History),
         ListEvents(_) => (EVENTS, Frontend, History),
         GetSoldLine(_) => (FIRST, Frontend, History),
+        GetOrder(_) => (FIRST, Frontend, History),
+        ListSalesOfOrder(_) => (FIRST, Frontend, History),
+        FindAccount(_) => (FIRST, Operator, History),
     };
     QueryRow { since, sender, reads }
 }

@@ -80,6 +80,7 @@ impl CustomerDb {
             Change::Checkout(command) => self.checkout(now, command),
             Change::SetTracking(command) => self.set_tracking(now, command),
             Change::ResetPassword(command) => self.reset_password(command),
+            Change::RefundLines(command) => self.refund_lines(now, &command),
         }
     }
 }

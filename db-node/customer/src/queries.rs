@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::calls::query_row;
 use crate::codec::{parse_query, respond};
 use crate::state::CustomerDb;
+use crate::validate;
 
 impl CustomerDb {
     pub(crate) fn answer(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
@@ -26,7 +27,9 @@ impl CustomerDb {
             Question::GetUnfinished(_) => Ok(self.get_unfinished()),
             Question::GetOver(query) => self.get_over(&query),
             Question::GetChallenge(query) => self.get_challenge(local_now, &query),
-            Question::ListSales(query) => self.list_sales(&query, None).map(|(_, page)| Body::SalePage(page)),
+            Question::ListSales(query) => {
+                self.list_sales(&query, None, None).map(|(_, page)| Body::SalePage(page))
+            }
             Question::ListWithdrawals(_) => Ok(self.list_withdrawals(local_now)),
             Question::MatchKey(key) => self.match_key(&key),
             // The log's own time stands still in an idle group.
@@ -37,7 +40,7 @@ impl CustomerDb {
                 Ok(Body::PurchaseId(id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()))
             }
             Question::ListOrders(query) => self.list_orders(&query),
-            Question::ListSoldLines(query) => self.list_sold_lines(&query),
+            Question::ListSoldLines(query) => self.list_sold_lines(&query, None),
             Question::GetUnfinishedRefunds(_) => {
                 Ok(Body::Unfinished(self.orders.refunds.to_wire(self.clock.now())))
             }
@@ -46,6 +49,10 @@ impl CustomerDb {
             Question::GetPurchaseDetails(query) => self.get_purchase_details(&query),
             Question::ListEvents(query) => self.list_events(&query),
             Question::GetSoldLine(query) => self.get_sold_line(&query),
+            Question::GetOrder(query) => self.get_order(&query),
+            Question::ListSalesOfOrder(query) => validate::purchase_id(&query.purchase_id)
+                .and_then(|order| self.list_sold_lines(&query.lines.unwrap_or_default(), Some(order))),
+            Question::FindAccount(query) => self.find_account(&query),
         }))
     }
 

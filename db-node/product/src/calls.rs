@@ -2,7 +2,7 @@
 
 use agora_machine::OnFullDisk::{Refused, Runs};
 use agora_machine::Reads::{History, Memory};
-use agora_machine::Sender::Frontend;
+use agora_machine::Sender::{Frontend, Operator};
 use agora_machine::{CommandRow, EDITS, FIRST_CLUSTER_VERSION as FIRST, ORDERS, QUOTES, QueryRow};
 use agora_proto::common::Role::{Buyer, Seller};
 use agora_proto::v1::product::{command, query};
@@ -48,7 +48,7 @@ pub fn command_row(command: &command::Body) -> CommandRow<Dedup> {
             (QUOTES, Frontend, History, Runs, Inherent(buyer))
         }
         AdoptCurrency(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
-        SuspendSeller(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
+        SuspendSeller(_) => (QUOTES, Operator, Memory, Runs, Inherent(ANONYMOUS)),
         RetractFeedback(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
     };
     CommandRow { since, sender, reads, on_full_disk, dedup }

@@ -84,7 +84,7 @@ pub(super) fn router(ledger: LedgerHandle, decisions: Decisions, probes: Router,
 }
 
 /// Frontends pay; only operators read the ledger.
-fn authorize(caller: Caller, path: &str) -> Result<(), String> {
+fn authorize(caller: &Caller, path: &str) -> Result<(), String> {
     let pays = matches!(path, "/" | MEMBERS_PATH);
     caller.require(if pays { &[CertRole::Frontend, CertRole::Admin] } else { &[CertRole::Admin] })
 }
@@ -99,7 +99,7 @@ async fn describe(
     }
     // Advertise the host that the caller used, if it is well-formed.
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).filter(|host| is_host(host));
-    let scheme = if caller == Caller::Plain { "http" } else { "https" };
+    let scheme = if caller.is_plain { "http" } else { "https" };
     let description = wsdl(&format!("{scheme}://{}/", host.unwrap_or("localhost")));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], description).into_response()
 }

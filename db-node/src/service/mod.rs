@@ -34,6 +34,7 @@ use gate::Gate;
 use meter::Meter;
 use pipeline::Pipeline;
 
+use crate::operator_log::Logged;
 use crate::shop::Guard;
 
 /// The gRPC message limit. It exceeds the call limit, so that an oversized call gets its own error instead of
@@ -161,7 +162,7 @@ impl Database for Service {
         if self.shared.stop.is_cancelled() {
             return Err(Status::unavailable("this node is stopping"));
         }
-        let caller = request.extensions().get().copied().unwrap_or(Caller::Plain);
+        let caller = Caller::of(request.extensions());
         let wanted = Wanted::from_header(request.metadata().get(shop::HEADER).map(MetadataValue::as_bytes));
         let wanted =
             wanted.ok_or_else(|| Status::invalid_argument(format!("{} is malformed", shop::HEADER)))?;
@@ -189,13 +190,21 @@ impl Database for Service {
         &self,
         request: Request<ChangeSeatRequest>,
     ) -> Result<Response<ChangeSeatReply>, Status> {
-        let change =
-            MembershipChange::from_request(request.into_inner()).map_err(Status::invalid_argument)?;
+        let (caller, request) = (Caller::of(request.extensions()), request.into_inner());
+        let (what, whom) = (if request.remove { "remove-node" } else { "add-node" }, request.name.clone());
+        let change = MembershipChange::from_request(request).map_err(Status::invalid_argument)?;
         let description = self.shared.guard.as_ref().map(Guard::describe);
         if let Some(foreign) = description.filter(|own| own.standing() == Standing::Foreign) {
             return Ok(Response::new(Changed::NotNow(foreign.why).into_reply()));
         }
-        match self.shared.group.change_members(change).await {
+        let logged = Logged::new(caller, what, whom);
+        let changed = self.shared.group.change_members(change).await;
+        match changed {
+            Changed::Done | Changed::Learning => logged.done(),
+            Changed::Refused(_) | Changed::Overloaded => logged.refused(),
+            Changed::NotNow(_) => drop(logged),
+        }
+        match changed {
             Changed::Overloaded => Err(Status::resource_exhausted("too many pending membership changes")),
             changed => Ok(Response::new(changed.into_reply())),
         }

@@ -14,7 +14,7 @@ use agora_customer::CustomerDb;
 use agora_group::{Answer, Failure};
 use agora_ledger::Ledger;
 use agora_machine::{Sender, StateMachine};
-use agora_net::Caller;
+use agora_net::{Caller, CertRole};
 use agora_product::ProductDb;
 use agora_proto::database::{self, Call, Reply, call, failure};
 use agora_proto::limits::COMMAND_BYTES;
@@ -34,7 +34,7 @@ use super::Shared;
 use super::admission::Permit;
 use super::gate::Pass;
 use super::meter::Measurement;
-use crate::access::authorize_call;
+use crate::operator_log::Logged;
 
 /// The most calls read before polling for replies again.
 const READ_BATCH: usize = 128;
@@ -99,7 +99,7 @@ impl Pipeline {
                     let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
                     let started = match self.draining {
                         Some(why) => Err(Failure::Unavailable(why.into())),
-                        None => start_call(&self.shared, self.caller, self.wanted, call, free),
+                        None => start_call(&self.shared, &self.caller, self.wanted, call, free),
                     };
                     match started {
                         Ok(Some(call)) => self.in_flight.push(InFlight { serving, ..call }),
@@ -177,7 +177,7 @@ impl Future for InFlight {
 /// Starts a call, unless it is malformed or forbidden, or exceeds a limit. `None` if this build does not know it.
 fn start_call(
     shared: &Arc<Shared>,
-    caller: Caller,
+    caller: &Caller,
     wanted: Wanted,
     call: Call,
     free: usize,
@@ -206,7 +206,10 @@ fn start_call(
         shared.meter.record(&measurement, &Err(Failure::Malformed("an unknown call".into())));
         return Ok(None);
     }
-    authorize_call(caller, || sender(&bytes)).map_err(Failure::Malformed)?;
+    let is_operators = sender(&bytes) == Sender::Operator;
+    if is_operators {
+        caller.require(&[CertRole::Admin]).map_err(Failure::Malformed)?;
+    }
     let permit = if free > 0 { shared.admission.try_admit(bytes.len()) } else { None };
     let Some(permit) = permit else {
         shared.meter.record(&measurement, &Err(Failure::overloaded()));
@@ -218,6 +221,10 @@ fn start_call(
         (Either::Left(shared.group.query(bytes)), None)
     } else if !is_command {
         (Either::Right(query_later(Arc::clone(shared), wanted, bytes).boxed()), None)
+    } else if is_operators {
+        let logged = Logged::command(caller.clone(), shared.options.database, &bytes);
+        let answer = execute_later(Arc::clone(shared), wanted, bytes);
+        (Either::Right(answer.inspect(|answer| logged.answered(answer)).boxed()), None)
     } else if is_admitted && let Some(pass) = shared.gate.try_pass() {
         (Either::Left(shared.group.execute(bytes)), Some(pass))
     } else {

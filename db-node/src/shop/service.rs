@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::keeper::{GROUP_TIMEOUT, Keeper};
 use super::others::{self, MESSAGE_BYTES_MAX};
+use crate::operator_log::Logged;
 
 pub(crate) struct ShopService {
     keeper: Arc<Keeper>,
@@ -33,7 +34,7 @@ impl Keeper {
     }
 
     /// Returns the verdict that the group had.
-    async fn recover(&self, request: RecoverRequest) -> Result<Verdict, Status> {
+    async fn recover(&self, request: RecoverRequest, caller: Caller) -> Result<Verdict, Status> {
         self.exchange(&self.read_own().await?).await;
         let gossip = self.gossip.lock().clone();
         let own = self.read_own().await?;
@@ -57,9 +58,12 @@ impl Keeper {
             Err(lasting @ (Obstacle::UsedIds | Obstacle::OldVersion)) => return refuse(lasting.to_string()),
             Err(passing) => return Err(Status::unavailable(passing.to_string())),
         };
+        let what = if request.prepare { "prepare to recover" } else { "recover" };
+        let logged = Logged::new(caller, what, format!("{store:?} group {:016x}", request.group));
         self.commit(&change).await.map_err(|failure| Status::unavailable(failure.to_string()))?;
+        logged.done();
         if !request.prepare {
-            tracing::warn!(?cause, "an operator has made this group the shop's");
+            tracing::warn!(?cause, "this group is now the shop's");
             self.exchange(&self.read_own().await?).await;
             self.until_serving().await?;
         }
@@ -89,7 +93,7 @@ impl Shop for ShopService {
     }
 
     async fn exchange(&self, request: Request<Note>) -> Result<Response<Note>, Status> {
-        let caller = request.extensions().get().copied().unwrap_or(Caller::Tls(None));
+        let caller = Caller::of(request.extensions());
         let keeper = &self.keeper;
         let report = others::parse(request.get_ref()).filter(|it| it.group.store != keeper.own.kind.store());
         let report = report.ok_or_else(|| Status::invalid_argument("not a report of another store"))?;
@@ -112,7 +116,7 @@ impl Shop for ShopService {
     async fn recover(&self, request: Request<RecoverRequest>) -> Result<Response<RecoverReply>, Status> {
         let _permit =
             self.recoveries.try_acquire().map_err(|_| Status::unavailable("a recovery is in progress"))?;
-        let verdict = self.keeper.recover(request.into_inner()).await?;
+        let verdict = self.keeper.recover(*request.get_ref(), Caller::of(request.extensions())).await?;
         Ok(Response::new(RecoverReply { was_serving: verdict == Verdict::Serving }))
     }
 }

@@ -50,6 +50,8 @@ mod types;
 pub use constraints::constrain;
 pub use events::EventDelivery;
 pub use openapi::describe;
+pub use purchases::Purchase;
+pub use sales::Sale;
 
 /// Builds a router and its OpenAPI paths from handlers annotated with `#[utoipa::path]`.
 macro_rules! operations {
@@ -95,6 +97,7 @@ pub fn router(role: Role) -> (Router<Arc<App>>, utoipa::openapi::OpenApi) {
             put "/v1/saved-cart" => saved_cart::save,
             post "/v1/purchases" => purchases::make,
             get "/v1/purchases" => purchases::list,
+            get "/v1/purchases/{purchase_id}" => purchases::show_purchase,
             post "/v1/purchases/{purchase_id}/lines/{item_id}/cancel" => lines::cancel,
             put "/v1/items/{item_id}/feedback" => feedback::give,
         },

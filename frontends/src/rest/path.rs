@@ -30,6 +30,10 @@ impl PathId {
         text.parse().map_err(|error: agora_proto::ParseItemIdError| wrong("item_id", error))
     }
 
+    pub fn purchase(&self) -> Result<Bytes, Problem> {
+        purchase_id(self.text()?).ok_or_else(|| wrong("purchase_id", "not a UUID"))
+    }
+
     pub fn seller(&self) -> Result<u64, Problem> {
         let text = self.text()?;
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
@@ -58,9 +62,12 @@ impl<S: Send + Sync> FromRequestParts<S> for LinePath {
 impl LinePath {
     pub fn parse(&self) -> Result<(Bytes, ItemId), Problem> {
         let [purchase, item] = &self.0;
-        let id = Uuid::try_parse(purchase.text()?).map_err(|_| wrong("purchase_id", "not a UUID"))?;
-        Ok((Bytes::copy_from_slice(id.as_bytes()), item.item()?))
+        Ok((purchase.purchase()?, item.item()?))
     }
+}
+
+pub fn purchase_id(text: &str) -> Option<Bytes> {
+    Uuid::try_parse(text).ok().map(|id| Bytes::copy_from_slice(id.as_bytes()))
 }
 
 fn wrong(field: &str, why: impl Display) -> Problem {

@@ -2,6 +2,7 @@
 
 use agora_proto::Cents;
 use agora_proto::card::Month;
+use agora_proto::common::{Code, Refusal};
 use agora_proto::quote::Quote;
 use agora_proto::v1::customer::{self, CartLines, LineDetails, ListPurchases, OrderPage, PurchaseCursor};
 use axum::Json;
@@ -11,7 +12,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
 
-use crate::app::Context;
+use crate::app::{Caller, Context};
 use crate::auth::token::Token;
 use crate::databases::{Failure, expected};
 use crate::idempotency::IdempotencyKey;
@@ -23,7 +24,8 @@ use crate::rest::card::{self, CheckedCard, PaymentCard};
 use crate::rest::cursor::{self, Listing};
 use crate::rest::fields::{self, Fields};
 use crate::rest::lines::{self, LineStatus};
-use crate::rest::query::{Page, RawQuery};
+use crate::rest::path::PathId;
+use crate::rest::query::{NoQuery, Page, RawQuery};
 use crate::rest::{expected_lines, saved_cart};
 
 /// How to pay. The card is neither stored nor logged.
@@ -76,7 +78,7 @@ pub struct Purchase {
     /// The purchase id.
     purchase_id: String,
     /// The time of purchase, in RFC 3339 format.
-    #[schema(example = "2031-07-04T12:34:56.789Z")]
+    #[schema(format = DateTime, example = "2031-07-04T12:34:56.789Z")]
     at: String,
     /// The items bought.
     lines: Vec<PurchaseLine>,
@@ -274,6 +276,32 @@ pub async fn list(context: Context, token: Token, query: RawQuery) -> Result<Jso
         next_cursor,
         items_purchased: page.items_purchased,
     }))
+}
+
+/// Show one of your purchases.
+#[utoipa::path(get, path = "/v1/purchases/{purchase_id}", tag = "purchases", security(("session" = [])),
+    params(("purchase_id" = String, Path, format = "uuid")), responses(
+    (status = 200, description = "The purchase", body = Purchase),
+    (status = 404, description = "`purchase_not_found`, also for another buyer's", body = ProblemBody),
+))]
+pub async fn show_purchase(
+    context: Context,
+    caller: Caller,
+    id: PathId,
+    _: NoQuery,
+) -> Result<Json<Purchase>, Problem> {
+    let query = customer::query::Body::GetOrder(customer::GetPurchase { purchase_id: id.purchase()? });
+    let order = match context.databases.query_customer(context.deadline, query).await {
+        // Its wording would tell an unknown purchase from another buyer's.
+        Err(Failure::Refused(refusal)) if refusal.code() == Code::PurchaseNotFound => None,
+        found => Some(*expected!(customer::Order, found?)?),
+    };
+    let is_own = |it: &customer::Purchase| {
+        it.buyer_id == caller.user.id && it.state() == customer::PurchaseState::Completed
+    };
+    let own = order.filter(|order| order.purchase.as_ref().is_some_and(is_own));
+    let not_found = || Refusal::new(Code::PurchaseNotFound, "you have no purchase with that id");
+    Ok(Json(own.ok_or_else(|| Failure::Refused(not_found()))?.into()))
 }
 
 async fn read_page(context: &Context, query: ListPurchases) -> Result<OrderPage, Failure> {

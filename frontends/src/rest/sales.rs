@@ -25,7 +25,7 @@ use crate::rest::cursor::{self, Listing};
 use crate::rest::fields::Fields;
 use crate::rest::items::lookup;
 use crate::rest::lines::{self, LineStatus};
-use crate::rest::path::LinePath;
+use crate::rest::path::{self, LinePath};
 use crate::rest::purchases::rfc3339;
 use crate::rest::query::{self, NoQuery, RawQuery, single};
 
@@ -99,9 +99,17 @@ impl Sale {
     }
 }
 
+impl From<customer::SoldLine> for Sale {
+    fn from(line: customer::SoldLine) -> Self {
+        Sale::new(line, &HashMap::new())
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SalesQuery {
+    #[serde(default, deserialize_with = "order")]
+    purchase_id: Option<Bytes>,
     #[serde(default, deserialize_with = "status")]
     status: Option<LineStatus>,
     #[serde(default, deserialize_with = "query::number::<_, _, 1, PAGE_ITEMS_MAX>")]
@@ -116,8 +124,13 @@ fn status<'de, D: Deserializer<'de>>(field: D) -> Result<Option<LineStatus>, D::
     })
 }
 
+fn order<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Bytes>, D::Error> {
+    single(field, "a UUID", |text| path::purchase_id(text).map(Some))
+}
+
 /// List your sales, newest first.
 #[utoipa::path(get, path = "/v1/sales", tag = "sales", security(("session" = [])), params(
+    ("purchase_id" = Option<String>, Query, format = "uuid", description = "Only your lines of this order"),
     ("status" = Option<LineStatus>, Query, description = "Only these lines. `paid` lists what is still to ship."),
     ("limit" = Option<u32>, Query, description = "Page size, 1 to 100", maximum = 100, minimum = 1),
     ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`"),
@@ -127,14 +140,15 @@ pub async fn list_sales(
     caller: Caller,
     query: RawQuery,
 ) -> Result<Json<SalePage>, Problem> {
-    let SalesQuery { status, limit, cursor } = query.parse()?;
+    let SalesQuery { purchase_id, status, limit, cursor } = query.parse()?;
     let status = status.map(LineStatus::to_wire);
-    let filter: Vec<u8> = status.into_iter().flat_map(i32::to_be_bytes).collect();
+    let mut filter: Vec<u8> = status.into_iter().flat_map(i32::to_be_bytes).collect();
+    filter.extend(purchase_id.iter().flatten());
     let after = cursor.map(|text| cursor::decode(Listing::Sales, &filter, &text)).transpose()?;
     let after = after.map(|(time, tiebreak)| SaleCursor { time, tiebreak });
     let limit = limit.unwrap_or(PAGE_ITEMS_DEFAULT);
-    let page =
-        read_page(&context, customer::ListSales { seller_id: caller.user.id, limit, after }, status).await?;
+    let page = Some(customer::ListSales { seller_id: caller.user.id, limit, after });
+    let page = read_page(&context, customer::ListSoldLines { page, status }, purchase_id).await?;
     let next_cursor =
         page.next.map(|next| cursor::encode(Listing::Sales, &filter, (next.time, next.tiebreak)));
     let current = current_details(&context, &page.sales).await;
@@ -236,10 +250,16 @@ async fn current_details(context: &Context, sales: &[customer::SoldLine]) -> Has
 
 async fn read_page(
     context: &Context,
-    page: customer::ListSales,
-    status: Option<i32>,
+    lines: customer::ListSoldLines,
+    order: Option<Bytes>,
 ) -> Result<customer::SoldLinePage, Failure> {
     let (databases, deadline) = (&context.databases, context.deadline);
-    let query = customer::query::Body::ListSoldLines(customer::ListSoldLines { page: Some(page), status });
+    let query = match order {
+        Some(purchase_id) => customer::query::Body::ListSalesOfOrder(customer::ListSalesOfOrder {
+            lines: Some(lines),
+            purchase_id,
+        }),
+        None => customer::query::Body::ListSoldLines(lines),
+    };
     expected!(customer::SoldLinePage, databases.query_customer(deadline, query).await?)
 }

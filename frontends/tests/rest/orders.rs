@@ -64,6 +64,37 @@ fn bank(cluster: &Cluster) -> PaymentClient {
 }
 
 #[tokio::test]
+async fn one_order_is_found_by_its_number_and_only_by_its_parties() {
+    let (cluster, unknown) = (shared(), "00000000-0000-0000-0000-000000000001");
+    let (earlier, other) = (Order::place(&cluster).await, Order::place(&cluster).await);
+    let second = earlier.seller.sell(lamp(category())).await;
+    earlier.buyer.add_to_cart(&second, 1).await;
+    earlier.buyer.add_to_cart(&other.item, 1).await;
+    let order = Order { id: earlier.buyer.order(&earlier.item, 1).await, ..earlier };
+    let id = &order.id;
+
+    assert_eq!(order.buyer.api.get(&format!("/purchases/{id}")).await.ok(200), order.purchase().await);
+    let foreign = other.buyer.api.get(&format!("/purchases/{id}")).await;
+    foreign.problem(404, "purchase_not_found");
+    assert_eq!(foreign.body, other.buyer.api.get(&format!("/purchases/{unknown}")).await.body);
+    order.buyer.api.get("/purchases/7").await.at_fault("purchase_id");
+
+    order.seller.api.post(&order.path("ship"), json!({})).await.ok(200);
+    let lines = order.sales(&format!("?purchase_id={id}")).await;
+    assert_eq!(lines, order.sales("").await[..2]);
+    let paid = order.sales(&format!("?purchase_id={id}&status=paid")).await;
+    assert_eq!((paid.len(), &paid[0]["item_id"]), (1, &json!(second)));
+    let first = order.seller.api.get(&format!("/sales?purchase_id={id}&limit=1")).await.ok(200);
+    let cursor = first["next_cursor"].as_str().unwrap();
+    assert_eq!(order.sales(&format!("?purchase_id={id}&cursor={cursor}")).await, lines[1..]);
+    order.seller.api.get(&format!("/sales?cursor={cursor}")).await.at_fault("cursor");
+    for id in [&other.id, unknown] {
+        assert!(order.sales(&format!("?purchase_id={id}")).await.is_empty());
+    }
+    order.seller.api.get("/sales?purchase_id=7").await.at_fault("purchase_id");
+}
+
+#[tokio::test]
 async fn an_order_is_shipped_and_then_refunded() {
     let order = Order::place(&shared()).await;
     let to_ship = order.sales("?status=paid").await;

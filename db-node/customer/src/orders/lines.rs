@@ -1,14 +1,15 @@
 //! Shipping, cancelling and refunding a line.
 //!
 //! The change of status is a refund's commit point, so the log decides a race between a cancel and a shipment. The
-//! same command leases the remaining steps to its frontend. They only go forward.
+//! same command leases the remaining steps to its frontend, or offers an operator's to any. They only go forward.
 
 use agora_machine::Timestamp;
 use agora_proto::common::{Code, ItemId, Refusal};
-use agora_proto::limits::TRACKING_CHARS;
+use agora_proto::limits::{CART_LINES, TRACKING_CHARS};
 use agora_proto::v1::customer::response::Body;
 use agora_proto::v1::customer::{
-    AdvanceRefund, ChangeLine, ClaimPurchases, Done, LineChanged, Refund, RefundStep, Refunds, SetTracking,
+    AdvanceRefund, ChangeLine, ClaimPurchases, Done, LineChanged, Refund, RefundLines, RefundStep, Refunds,
+    SetTracking,
 };
 use bytes::Bytes;
 
@@ -34,18 +35,45 @@ impl CustomerDb {
         let to = to.ok_or_else(|| Refusal::field("to", "must be shipped, cancelled or refunded"))?;
         check_tracking(&command.tracking)?;
         let user = self.sessions.active(&token, now)?.user;
-        let Found { sale, buyer_id, bought } = self.find_line(&command.purchase_id, command.item)?;
-        let seller = UserKey::seller(sale.seller);
-        if user != if to == Status::Cancelled { UserKey::buyer(buyer_id) } else { seller } {
+        let found = self.find_line(&command.purchase_id, command.item)?;
+        let (key, seller) = (found.sale.line(), UserKey::seller(found.sale.seller));
+        if user != if to == Status::Cancelled { UserKey::buyer(found.buyer_id) } else { seller } {
             return Err(line_not_found());
         }
+        let row = self.transition(now, found, &command, to)?;
+        self.sessions.used(&token, now);
+        Ok(Body::LineChanged(LineChanged { refund: self.refund(key, &row) }))
+    }
+
+    pub(crate) fn refund_lines(&mut self, now: Timestamp, command: &RefundLines) -> Result<Body, Refusal> {
+        if command.items.len() > CART_LINES {
+            return Err(Refusal::field("items", format!("must be at most {CART_LINES}")));
+        }
+        let lines = command.items.iter().map(|item| self.find_line(&command.purchase_id, Some(*item)));
+        let change = ChangeLine { restock: command.restock, ..ChangeLine::default() };
+        for found in lines.collect::<Result<Vec<_>, _>>()? {
+            let key = found.sale.line();
+            // The only obstacle is an earlier refund or cancellation.
+            if self.transition(now, found, &change, Status::Refunded).is_ok() {
+                self.orders.refunds.offer(key);
+            }
+        }
+        Ok(Body::Done(Done {}))
+    }
+
+    fn transition(
+        &mut self,
+        now: Timestamp,
+        Found { sale, buyer_id, bought }: Found,
+        change: &ChangeLine,
+        to: Status,
+    ) -> Result<LineRow, Refusal> {
         let (key, old) = (sale.line(), self.orders.line(sale.line()));
         check_transition(old.status, to)?;
-
         let row = LineRow {
             status: to,
-            tracking: if to == Status::Shipped { command.tracking } else { old.tracking },
-            restock: to == Status::Cancelled || to == Status::Refunded && command.restock,
+            tracking: if to == Status::Shipped { change.tracking.clone() } else { old.tracking },
+            restock: to == Status::Cancelled || to == Status::Refunded && change.restock,
             pending: to.is_refund().then_some(Step::Return),
         };
         self.orders.change(&mut self.purchases, sale, old.status, &row);
@@ -58,8 +86,7 @@ impl CustomerDb {
             self.accounts.subtract_items_purchased(buyer_id, bought.quantity.into());
         }
         self.erase_address_if_due(key.purchase);
-        self.sessions.used(&token, now);
-        Ok(Body::LineChanged(LineChanged { refund: self.refund(key, &row) }))
+        Ok(row)
     }
 
     pub(crate) fn set_tracking(&mut self, now: Timestamp, command: SetTracking) -> Result<Body, Refusal> {

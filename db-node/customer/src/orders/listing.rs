@@ -15,6 +15,7 @@ use crate::limits::PURCHASES_SEARCHED;
 use crate::orders::lines::line_not_found;
 use crate::state::CustomerDb;
 use crate::tables::order_rows::Status;
+use crate::tables::purchases::sales;
 use crate::validate;
 
 impl CustomerDb {
@@ -27,7 +28,7 @@ impl CustomerDb {
         Ok(Body::OrderPage(OrderPage { orders, next: page.next, items_purchased: page.items_purchased }))
     }
 
-    fn order(&self, purchase: Purchase) -> Order {
+    pub(super) fn order(&self, purchase: Purchase) -> Order {
         let (lines, details) = (self.line_states(&purchase), self.line_details(&purchase));
         Order {
             ship_to: self.address(purchase.buyer_id, PurchaseKey::of(&purchase)),
@@ -37,12 +38,20 @@ impl CustomerDb {
         }
     }
 
-    pub(crate) fn list_sold_lines(&self, query: &ListSoldLines) -> Result<Body, Refusal> {
+    pub(crate) fn list_sold_lines(
+        &self,
+        query: &ListSoldLines,
+        order: Option<PurchaseKey>,
+    ) -> Result<Body, Refusal> {
         let unknown = || Refusal::field("status", "must be paid, shipped, cancelled or refunded");
         let status = query.status.map(|status| Status::from_wire(status).ok_or_else(unknown)).transpose()?;
-        let (keys, page) = self.list_sales(&query.page.unwrap_or_default(), status)?;
+        let page = self.list_sales(&query.page.unwrap_or_default(), status, order)?;
+        Ok(Body::SoldLinePage(self.sold_lines(page)))
+    }
+
+    pub(super) fn sold_lines(&self, (keys, page): (Vec<SaleKey>, SalePage)) -> SoldLinePage {
         let sales = keys.iter().zip(page.sales).map(|(key, sale)| self.sold_line(key, sale));
-        Ok(Body::SoldLinePage(SoldLinePage { sales: sales.collect(), next: page.next }))
+        SoldLinePage { sales: sales.collect(), next: page.next }
     }
 
     pub(crate) fn get_sold_line(&self, query: &GetSoldLine) -> Result<Body, Refusal> {
@@ -66,21 +75,28 @@ impl CustomerDb {
         Ok(Body::HasBought(lines.any(|line| line.status != Status::Cancelled)))
     }
 
-    /// A page of the sales with this status, or with any, and the key of each.
+    /// A page of the sales with this status and of this order, or of any, and the key of each.
     pub(crate) fn list_sales(
         &self,
         query: &ListSales,
         status: Option<Status>,
+        order: Option<PurchaseKey>,
     ) -> Result<(Vec<SaleKey>, SalePage), Refusal> {
         if !(1..=PAGE_ITEMS_MAX).contains(&query.limit) {
             return Err(Refusal::field("limit", format!("must be 1 to {PAGE_ITEMS_MAX}")));
         }
         let SaleCursor { time, tiebreak } = query.after.unwrap_or(SaleCursor { time: u64::MAX, tiebreak: 0 });
         let (older, limit) = (SaleKey::before(query.seller_id, (time, tiebreak)), query.limit as usize);
-        let statuses = Status::ALL.into_iter().filter(|each| status.is_none_or(|wanted| wanted == *each));
-        let mut keys: Vec<_> = statuses
-            .flat_map(|status| self.orders.sales(&self.purchases, status, older, limit + 1))
-            .collect();
+        let is_wanted = |each: &Status| status.is_none_or(|wanted| wanted == *each);
+        let mut keys: Vec<_> = if let Some(id) = order {
+            let row = self.purchases.row(id);
+            let own =
+                row.iter().flat_map(|row| sales(id, row)).filter(|key| (older.0..older.1).contains(key));
+            own.filter(|key| is_wanted(&self.orders.line(key.line()).status)).collect()
+        } else {
+            let statuses = Status::ALL.into_iter().filter(is_wanted);
+            statuses.flat_map(|status| self.orders.sales(&self.purchases, status, older, limit + 1)).collect()
+        };
         keys.sort_unstable_by(|one, other| other.cmp(one));
         let has_more = keys.len() > limit;
         keys.truncate(limit);

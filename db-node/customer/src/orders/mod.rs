@@ -5,3 +5,4 @@ mod details;
 mod events;
 mod lines;
 mod listing;
+mod support;

@@ -60,9 +60,17 @@ where
         self.lease(id, Pending::Databases, id.into(), now);
     }
 
+    /// Lets any frontend claim a saga at once.
+    pub(crate) fn offer(&mut self, id: K) {
+        self.set(id, Pending::Databases, Lease { holder: id.into(), until_ms: 0 });
+    }
+
     fn lease(&mut self, id: K, pending: Pending, holder: ClaimKey, now: Timestamp) {
+        self.set(id, pending, Lease { holder, until_ms: now.0.saturating_add(ms(PURCHASE_LEASE)) });
+    }
+
+    fn set(&mut self, id: K, pending: Pending, lease: Lease) {
         self.finish(id);
-        let lease = Lease { holder, until_ms: now.0.saturating_add(ms(PURCHASE_LEASE)) };
         self.index_lease(id, pending, lease);
         self.rows.insert(id, lease);
     }

@@ -326,6 +326,40 @@ fn an_abandoned_refund_is_claimed_step_by_step() {
 }
 
 #[test]
+fn an_operator_refunds_each_open_line_once_and_any_frontend_takes_over_at_once() {
+    let refund = |numbers: &[u64]| {
+        let items = numbers.iter().filter_map(|number| item(*number)).collect();
+        OrderChange::RefundLines(agora_proto::v1::customer::RefundLines {
+            purchase_id: purchase_id(1),
+            items,
+            restock: false,
+        })
+    };
+    let mut older = Subject::shop(agora_machine::REPAIRS);
+    older.buy(1);
+    assert_eq!(older.apply(None, refund(&[1])), Err(Code::Unavailable));
+
+    let mut subject = Subject::shop(agora_machine::QUOTES);
+    subject.buy(1);
+    subject.order(change(SELLER, 1, 1, LineStatus::Shipped)).unwrap();
+    subject.order(change(BUYER, 1, 2, LineStatus::Cancelled)).unwrap();
+    subject.close(SELLER);
+    assert_eq!(subject.apply(None, refund(&[1, 3])), Err(Code::PurchaseNotFound));
+    assert_eq!(subject.apply(None, refund(&[1; 101])), Err(Code::InvalidField));
+    assert_eq!(subject.claim_refunds(1, false), [0; 0]);
+    subject.apply(None, refund(&[1, 1, 2])).unwrap();
+    subject.reload();
+    assert_eq!(subject.claim_refunds(2, false), [1]);
+    subject.apply(None, refund(&[1, 2])).unwrap();
+    assert_eq!(subject.claim_refunds(3, false), [0; 0]);
+    let lines = subject.orders_of(BUYER).orders.remove(0).lines;
+    let states = Vec::from_iter(lines.iter().map(|line| (line.status(), line.restock)));
+    assert_eq!(states, [(LineStatus::Refunded, false), (LineStatus::Cancelled, true)]);
+    let command = Command::from(refund(&[1])).encode_to_vec();
+    assert!(CustomerDb::command_sender(&command) == agora_machine::Sender::Operator);
+}
+
+#[test]
 fn a_cancelled_line_is_no_proof_of_purchase() {
     let mut subject = Subject::shop(8);
     subject.buy(1);

@@ -13,6 +13,7 @@ pub const FIRST_CLUSTER_VERSION: u32 = agora_identity::FIRST_VERSION;
 /// another state or response, and keep the old behavior for entries that precede the raise.
 pub const CLUSTER_VERSION: u32 = QUOTES;
 /// Binds a reservation to the items as the buyer saw them. Stores the currency, suspends sellers and retracts votes.
+/// Adds the operator's refund.
 pub const QUOTES: u32 = 13;
 /// Adds the grant by which a damaged member repairs itself.
 pub const REPAIRS: u32 = 12;

@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::pacing::paced;
 use crate::revocable::Peer;
 use crate::trust::{PROVIDER, Side};
-use crate::{CertRole, Credentials, HANDSHAKE_TIMEOUT, HostPort, READ_BUFFER_BYTES, Stream, certificate};
+use crate::{Caller, Credentials, HANDSHAKE_TIMEOUT, HostPort, READ_BUFFER_BYTES, Stream};
 
 /// Reads bypass a buffer this small. HTTP/1.1 has many connections and small requests.
 const UNBUFFERED: usize = 1;
@@ -68,29 +68,6 @@ async fn bind(address: &HostPort) -> io::Result<TcpListener> {
         }
     }
     Err(ErrorKind::AddrNotAvailable.into())
-}
-
-/// The identity of a connection's client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
-    /// Without TLS there are no roles: whoever passes the [`Guard`](crate::Guard) may do everything.
-    Plain,
-    /// A TLS client, with the role of its verified certificate, if any.
-    Tls(Option<CertRole>),
-}
-
-impl Caller {
-    /// Checks that the caller has one of these roles.
-    ///
-    /// # Errors
-    /// The message for the caller.
-    pub fn require(self, allowed: &[CertRole]) -> Result<(), String> {
-        let Caller::Tls(role) = self else { return Ok(()) };
-        certificate::require(role, allowed).map_err(|why| {
-            metrics::counter!("agora_tls_refusals_total", "stage" => "role").increment(1);
-            format!("permission denied: the client's {why}")
-        })
-    }
 }
 
 /// The server side of TLS.
@@ -157,7 +134,8 @@ impl Acceptor {
     async fn handshake(&self, tcp: TcpStream, protocols: &[&[u8]]) -> Option<Accepted> {
         let (clients, buffer_bytes) = match self {
             Acceptor::Plain => {
-                return Some(Accepted { stream: Box::new(tcp), caller: Caller::Plain, is_grpc: false });
+                let caller = Caller::plain(tcp.peer_addr().ok().map(|peer| peer.ip()));
+                return Some(Accepted { stream: Box::new(tcp), caller, is_grpc: false });
             }
             Acceptor::Grpc(own) => (Some(own), READ_BUFFER_BYTES),
             Acceptor::MutualHttps(own) => (Some(own), UNBUFFERED),
@@ -177,7 +155,7 @@ impl Acceptor {
         match timeout(HANDSHAKE_TIMEOUT, handshake).await.ok()?? {
             Ok(tls) => {
                 let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                let caller = Caller::Tls(leaf.and_then(|leaf| CertRole::of(leaf)));
+                let caller = Caller::certified(leaf.map(AsRef::as_ref), peer.ip());
                 let is_grpc = tls.get_ref().1.alpn_protocol() == Some(GRPC);
                 let stream = match client {
                     Some(client) => client.identified_by(tls.get_ref().1).guard(tls),

@@ -1,4 +1,4 @@
-//! What is read from a certificate besides what rustls verifies: its role, hosts and expiry.
+//! What is read from a certificate besides what rustls verifies: its subject, role, hosts and expiry.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -73,6 +73,10 @@ pub(crate) fn require(found: Option<CertRole>, allowed: &[CertRole]) -> Result<(
     };
     let allowed: Vec<_> = allowed.iter().map(|role| role.as_str()).collect();
     Err(format!("certificate {found}, but {} is required", allowed.join(" or ")))
+}
+
+pub(crate) fn subject(der: &[u8]) -> Option<String> {
+    Some(Certificate::from_der(der).ok()?.tbs_certificate.subject.to_string())
 }
 
 /// Since the Unix epoch.

@@ -35,7 +35,7 @@ pub enum Proof {
 }
 
 /// Says why a caller of the cluster may not use this path.
-type Authorize = dyn Fn(Caller, &str) -> Result<(), String> + Send + Sync;
+type Authorize = dyn Fn(&Caller, &str) -> Result<(), String> + Send + Sync;
 
 /// Who may call a server.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl Guard {
     /// Asks for this kind of proof, and then asks `authorize`.
     pub fn new(
         proof: &Proof,
-        authorize: impl Fn(Caller, &str) -> Result<(), String> + Send + Sync + 'static,
+        authorize: impl Fn(&Caller, &str) -> Result<(), String> + Send + Sync + 'static,
     ) -> Guard {
         Guard(proof.clone(), Arc::new(authorize))
     }
@@ -77,8 +77,8 @@ impl Guard {
         if is_open {
             return Ok(());
         }
-        let caller = request.extensions().get().copied().unwrap_or(Caller::Tls(None));
-        self.1(caller, request.uri().path()).map_err(|why| (StatusCode::FORBIDDEN, why))
+        self.1(&Caller::of(request.extensions()), request.uri().path())
+            .map_err(|why| (StatusCode::FORBIDDEN, why))
     }
 }
 

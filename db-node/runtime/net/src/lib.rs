@@ -4,6 +4,7 @@
 //! that a library can dial without imposing that crate's allocator.
 
 mod accept;
+mod caller;
 mod certificate;
 mod credentials;
 mod dial;
@@ -22,7 +23,8 @@ mod verifier;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use accept::{Accepted, Acceptor, Caller};
+pub use accept::{Accepted, Acceptor};
+pub use caller::Caller;
 pub use certificate::CertRole;
 pub use credentials::{Credentials, PemFiles, TlsError};
 pub use dial::{Channel, Dialer, is_tls_refusal};

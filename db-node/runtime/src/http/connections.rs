@@ -143,7 +143,7 @@ impl Connections {
                 let mut request = request.map(Body::new);
                 let client = forwarded::client(address.ip(), request.headers(), &proxies);
                 request.extensions_mut().insert(Peer(SocketAddr::new(client, address.port())));
-                request.extensions_mut().insert(caller);
+                request.extensions_mut().insert(caller.clone());
                 request
             };
             let service = TowerToHyperService::new(service.map_request(add_peer));

@@ -57,7 +57,8 @@ pub fn connections(
     futures::stream::unfold((listener, permits), move |(listener, permits)| async move {
         let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
         let stream = accept(&listener).await;
-        let connection = Connection::new(stream, Caller::Plain, preface_timeout, Box::new(permit));
+        let caller = Caller::plain(stream.peer_addr().ok().map(|peer| peer.ip()));
+        let connection = Connection::new(stream, caller, preface_timeout, Box::new(permit));
         Some((Ok(connection), (listener, permits)))
     })
 }
@@ -101,7 +102,7 @@ impl<S: Io> Connected for Connection<S> {
     type ConnectInfo = Caller;
 
     fn connect_info(&self) -> Caller {
-        self.caller
+        self.caller.clone()
     }
 }
 
