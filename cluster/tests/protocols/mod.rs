@@ -1,4 +1,4 @@
-//! The TCP API and JWTs, as an independent client sees them.
+//! The TCP API, JWTs and `/openapi.json`, as independent clients see them.
 
 use std::process::Command;
 
@@ -7,6 +7,24 @@ use agora_runtime::{FreePorts, Tls};
 
 use crate::common::*;
 use crate::market::until_version;
+
+#[test]
+#[ignore = "slow"]
+fn schemathesis_finds_both_frontends_true_to_their_description() {
+    let Ok(python) = std::env::var("AGORA_SCHEMATHESIS") else {
+        return crate::skip::skip("set AGORA_SCHEMATHESIS to an interpreter that has schemathesis");
+    };
+    let home = tempfile::tempdir().unwrap();
+    let mut file = small_cluster(&home.path().join("data"));
+    file.financial.approval_rate = 1.0;
+    let _launcher = Launcher::up(&write(&file, home.path()));
+    until_version(&file, CLUSTER_VERSION);
+    let mut client = Command::new(python);
+    client.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/protocols/conformance.py")).env("no_proxy", "*");
+    let output =
+        client.args([&file.seller[0], &file.buyer[0]].map(|it| file.url(&it.address))).output().unwrap();
+    assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
+}
 
 #[test]
 fn a_socket_client_and_pyjwt_work_with_and_without_tls() {
