@@ -66,6 +66,7 @@ async fn an_order_whose_seller_shipped_and_left_is_found_and_refunded_once() {
     done(&["kill", "financial"], data);
     assert!(done(&["refund", &id, "--yes", "--timeout", "5s"], data).contains("99.60 USD is recorded"));
     assert!(done(&["order", &id], data).contains("refunded, not paid back yet"));
+    assert!(done(&["refund", &id, "--yes"], data).contains("but not paid back yet"));
     restart("financial", data);
     until("all is paid back", || shown(&["order", &id], data)["refunded"] == "149.40");
     let audit = shown(&["audit"], data);

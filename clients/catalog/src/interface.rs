@@ -63,7 +63,7 @@ impl Interface {
             Advice::Stock => pick(
                 "stock keep, or --stock set",
                 "stock=keep`, or `stock=set",
-                "“Keep the stock”, or “Set the stock”",
+                "“Keep all stock”, or “Set the stock”",
             ),
             Advice::Columns => pick("map FIELD=HEADER", "map=FIELD=HEADER", "“Choose columns”"),
             Advice::Choose(field) => map(&format!("{field}=HEADER"), "", "its header", &label(field)),

@@ -27,6 +27,8 @@ pub struct Offer {
     pub(crate) is_draft: bool,
     /// The texts are [exact](crate::verbatim), so any difference from the listed ones is an edit.
     pub(crate) is_verbatim: bool,
+    /// Whose item it is, if the file is an export of the whole shop.
+    pub(crate) seller: Option<u64>,
     /// What the row states, as opposed to defaults and derived values.
     pub(crate) given: Fields,
     /// How many tags precede those that a brand column adds.

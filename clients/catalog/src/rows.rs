@@ -207,6 +207,7 @@ impl<'a> RowReader<'a> {
             exported,
             is_draft,
             is_verbatim: header.is_verbatim && id.is_some(),
+            seller: None,
             given,
             own_tags,
             is_branded,

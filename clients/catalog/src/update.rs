@@ -91,8 +91,13 @@ pub fn plan(
     let is_rewritten = |id, offer: &Offer| {
         listed.get(&id).is_some_and(|(_, details)| sku::change(&details.sku, &offer.details.sku).is_some())
     };
+    let own =
+        offers.iter().find(|it| it.id.is_some_and(|id| listings.contains(&id))).and_then(|it| it.seller);
     for (offer, found) in take(offers).into_iter().zip(matches.iter().copied()) {
         match (offer.id, found) {
+            _ if own.zip(offer.seller).is_some_and(|(own, seller)| own != seller) => {
+                findings.remark(offer.row, "Left out, since they are other sellers' items");
+            }
             (Some(id), _) if found != Match::Listed(id) => {
                 let why = if listings.contains(&id) {
                     "is on an earlier row too"

@@ -16,6 +16,7 @@ use crate::{Offer, cells};
 
 const HEADER: &str =
     "item_id,seller_id,name,category,keywords,condition,price,quantity,thumbs_up,thumbs_down";
+const SELLER_COLUMN: usize = 1;
 
 /// Whether the file is such an export. Its rows end with a bare line feed, so a carriage return belongs to a text.
 pub fn is_export(text: &str) -> bool {
@@ -25,6 +26,7 @@ pub fn is_export(text: &str) -> bool {
 }
 
 pub fn restore(offer: &mut Offer, header: &Header, row: &Row) {
+    offer.seller = row.untrimmed(SELLER_COLUMN).and_then(|cell| cell.parse().ok());
     let Offer { item, details, .. } = offer;
     let is_line = |text: &str, most| {
         text.chars().count() <= most && !is_blank(text) && !text.contains(char::is_control)

@@ -198,8 +198,13 @@ pub async fn refund(args: RefundArgs) -> anyhow::Result<ExitCode> {
     let is_open = |state: &LineState| matches!(state.status(), LineStatus::Paid | LineStatus::Shipped);
     let lines = paid(&order)?.lines.iter().zip(&order.lines);
     let lines = Vec::from_iter(lines.filter(|(line, state)| is_meant(line) && is_open(state)).map(|it| it.0));
+    let is_repaid = |order: &Order| {
+        let mut lines = order.purchase.iter().flat_map(|it| &it.lines).zip(&order.lines);
+        lines.all(|(line, state)| !is_meant(line) || state.pending() == RefundStep::None)
+    };
     if lines.is_empty() {
-        out::line("That is cancelled or refunded already. Nothing was changed.");
+        let money = if is_repaid(&order) { "and paid back" } else { "but not paid back yet" };
+        out::line(&format!("That is cancelled or refunded already, {money}. Nothing was changed."));
         return Ok(ExitCode::SUCCESS);
     }
     let items = Vec::from_iter(lines.iter().filter_map(|line| line.item));
@@ -216,12 +221,8 @@ pub async fn refund(args: RefundArgs) -> anyhow::Result<ExitCode> {
     let command = command::Body::RefundLines(refund).into();
     let sent = desk.database.execute(&command, desk.deadline()?).await;
     accepted(sent.context("run this command again; it refunds nothing twice")?)?;
-    let is_repaid = |order: Order| {
-        let mut lines = order.purchase.iter().flat_map(|it| &it.lines).zip(&order.lines);
-        lines.all(|(line, state)| !is_meant(line) || state.pending() == RefundStep::None)
-    };
     let repaid = async {
-        while !desk.order(id).await.is_ok_and(is_repaid) {
+        while !desk.order(id).await.is_ok_and(|order| is_repaid(&order)) {
             tokio::time::sleep(POLL_EVERY).await;
         }
     };

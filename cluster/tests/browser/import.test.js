@@ -94,7 +94,7 @@ test("the stock is replaced only by choice, and after the price", async (t) => {
     `Jug (${ids[1]})|Status|On sale|Removed for good`,
   ];
   await check(page, file);
-  await press(page, "Keep the stock");
+  await press(page, "Keep all stock");
   assert.deepEqual(await rows(page, "Changed items"), [price, removal]);
   await check(page, file);
   await press(page, "Set the stock");

@@ -108,7 +108,7 @@ function replace(place, content) {
 /** @type {(plan: Plan, job: Job) => HTMLElement} */
 function outcome(plan, job) {
   if (plan.stock_question) {
-    const keep = button("Keep the stock", () => job.choose("stock", "keep"));
+    const keep = button("Keep all stock", () => job.choose("stock", "keep"));
     const set = button("Set the stock", () => job.choose("stock", "set"));
     return card("Replace the stock?", h("p", {}, plan.stock_question), box("row", keep, set));
   }

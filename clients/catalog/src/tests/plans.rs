@@ -178,7 +178,7 @@ fn a_backups_export_restores_what_other_files_take_for_equal_or_for_a_mistake() 
 }
 
 #[test]
-fn other_sellers_rows_of_a_backup_are_problems_that_block_nothing() {
+fn removed_items_of_a_backup_are_problems_that_block_nothing_and_other_sellers_get_one_note() {
     let mut saved = listed(&format!("{HEADER},sku\nMug,7,,new,5,2,M"));
     saved.extend(["7-2", "7-3"].map(|id| (id.parse().unwrap(), saved[0].1.clone(), saved[0].2.clone())));
     let mut now = vec![saved[1].clone()];
@@ -187,4 +187,9 @@ fn other_sellers_rows_of_a_backup_are_problems_that_block_nothing() {
     assert!(import.is_usable() && import.offers.is_empty());
     assert_eq!(problems(&mut import).iter().filter(|it| it.contains("is not an item of yours")).count(), 2);
     assert_eq!((plan.changes.len(), plan.changes[0].update.id), (1, now[0].0));
+
+    let (plan, mut import) =
+        self::plan(&backup(&saved).replace("7-3\",4,", "7-3\",5,"), &now, Some(Stock::Keep));
+    assert!(import.notes().iter().any(|note| note.contains("other sellers' items")), "{:?}", import.notes());
+    assert_eq!((plan.changes.len(), import.offers.len(), problems(&mut import).len()), (1, 0, 1));
 }

@@ -126,8 +126,11 @@ fn items(product: &ProductDb, format: Format, out: &mut dyn Write) -> io::Result
             detailed.category_name.into(),
         ]
     });
-    let has_details =
-        || product.scan_item_details().any(|it| it.details.is_some() || !it.category_name.is_empty());
+    // An import of this file must also clear the details that were added since.
+    let has_details = || {
+        matches!(format, Format::Csv)
+            || product.scan_item_details().any(|it| it.details.is_some() || !it.category_name.is_empty())
+    };
     write(up_to_unused(&columns, "sku", format, has_details), rows, format, out)
 }
 
