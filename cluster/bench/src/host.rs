@@ -11,6 +11,11 @@ const TICK_MS: u64 = 10;
 const SECTOR_BYTES: u64 = 512;
 /// In `/proc/stat`. The columns after it are already included in earlier ones.
 const STEAL_COLUMN: usize = 7;
+/// User, nice and system time come first there.
+const BUSY_COLUMNS: usize = 3;
+/// In `/proc/PID/stat`, after the command name. Each is the user time, and the system time follows.
+const OWN_TIME_COLUMN: usize = 11;
+const ENDED_CHILDREN_TIME_COLUMN: usize = 13;
 
 /// The number of CPUs that this thread may use.
 pub fn cpus() -> usize {
@@ -30,12 +35,19 @@ pub fn description() -> String {
 
 /// User and system time of all threads of a process.
 pub fn cpu_time(pid: u32) -> Option<Duration> {
-    parse_cpu_time(&read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    parse_cpu_time(&read_to_string(format!("/proc/{pid}/stat")).ok()?, OWN_TIME_COLUMN)
 }
 
-fn parse_cpu_time(stat: &str) -> Option<Duration> {
+/// The CPU time of this process and its children: these, which still run, and those that have ended.
+pub fn family_cpu_time(children: impl Iterator<Item = u32>) -> Option<Duration> {
+    let stat = read_to_string("/proc/self/stat").ok()?;
+    let own = parse_cpu_time(&stat, OWN_TIME_COLUMN)? + parse_cpu_time(&stat, ENDED_CHILDREN_TIME_COLUMN)?;
+    Some(own + children.filter_map(cpu_time).sum::<Duration>())
+}
+
+fn parse_cpu_time(stat: &str, column: usize) -> Option<Duration> {
     // The command name may contain spaces and parentheses.
-    let mut columns = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut columns = stat.rsplit_once(')')?.1.split_whitespace().skip(column);
     let mut ticks = || columns.next()?.parse::<u64>().ok();
     ticks()?.checked_add(ticks()?)?.checked_mul(TICK_MS).map(Duration::from_millis)
 }
@@ -89,6 +101,7 @@ fn parse_disk(line: &str) -> Option<u64> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticks {
     all: u64,
+    busy: u64,
     stolen: u64,
 }
 
@@ -100,16 +113,30 @@ impl Ticks {
     fn read(stat: &str) -> Option<Ticks> {
         let columns = stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace().take(STEAL_COLUMN + 1);
         let ticks: Vec<u64> = columns.map(|column| column.parse().ok()).collect::<Option<_>>()?;
-        Some(Ticks { all: ticks.iter().sum(), stolen: *ticks.get(STEAL_COLUMN)? })
+        Some(Ticks {
+            all: ticks.iter().sum(),
+            busy: ticks.iter().take(BUSY_COLUMNS).sum(),
+            stolen: *ticks.get(STEAL_COLUMN)?,
+        })
     }
 }
 
 /// Steal time between two readings.
 pub fn steal_percent(before: Option<Ticks>, after: Option<Ticks>) -> Option<f64> {
     let (before, after) = (before?, after?);
+    percent(after.stolen.checked_sub(before.stolen)?, before, after)
+}
+
+/// The share of all CPUs that other processes took between two readings, in which ours took `own`.
+pub fn others_percent(before: Option<Ticks>, after: Option<Ticks>, own: Duration) -> Option<f64> {
+    let (before, after) = (before?, after?);
+    let busy = after.busy.checked_sub(before.busy)?;
+    percent(busy.saturating_sub(own.as_millis() as u64 / TICK_MS), before, after)
+}
+
+fn percent(ticks: u64, before: Ticks, after: Ticks) -> Option<f64> {
     let all = after.all.checked_sub(before.all).filter(|all| *all > 0)?;
-    let stolen = after.stolen.checked_sub(before.stolen)?;
-    Some((stolen as f64 / all as f64 * 1000.0).round() / 10.0)
+    Some((ticks as f64 / all as f64 * 1000.0).round() / 10.0)
 }
 
 #[cfg(test)]
@@ -124,6 +151,8 @@ mod tests {
         let before = Ticks::read("cpu  10 0 10 70 0 0 0 10 5 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n");
         let after = Ticks::read("cpu  60 0 60 145 0 0 0 35 50 0\n");
         assert_eq!(steal_percent(before, after), Some(12.5));
+        let others = |own_ms| others_percent(before, after, Duration::from_millis(own_ms));
+        assert_eq!([0, 400, 2_000].map(others), [Some(50.0), Some(30.0), Some(0.0)]);
         assert_eq!(
             (steal_percent(after, before), steal_percent(before, before), steal_percent(None, after)),
             (None, None, None)
@@ -146,12 +175,16 @@ mod tests {
                 (0..15).map(|_| [' ', ')', '(', '7', ':'][random.random_range(0..5)]).collect();
             let [user, system, kib] = random.random::<[u32; 3]>().map(u64::from);
             let stat = format!("9 ({name}) S 1 2 3 4 5 6 7 8 9 10 {user} {system} 11 12");
-            assert_eq!(parse_cpu_time(&stat), Some(Duration::from_millis(10 * (user + system))));
+            assert_eq!(
+                parse_cpu_time(&stat, OWN_TIME_COLUMN),
+                Some(Duration::from_millis(10 * (user + system)))
+            );
+            assert_eq!(parse_cpu_time(&stat, ENDED_CHILDREN_TIME_COLUMN), Some(Duration::from_millis(230)));
             assert_eq!(
                 bytes_field(&format!("Name:\t{name}\nVmRSS:\t  {kib} kB\n"), "VmRSS"),
                 Some(kib << 10)
             );
-            assert_eq!((parse_cpu_time(&name), bytes_field(&name, "VmRSS")), (None, None));
+            assert_eq!((parse_cpu_time(&name, OWN_TIME_COLUMN), bytes_field(&name, "VmRSS")), (None, None));
         }
     }
 

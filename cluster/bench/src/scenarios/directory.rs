@@ -7,13 +7,15 @@ use agora_workload::report::Chart;
 use anyhow::{Context, bail};
 
 use super::charts::charts;
+use super::means;
 use super::render::{markdown, page};
 use super::report::Report;
 use crate::report::Document;
 
 pub const RUNS: &str = "runs.jsonl";
 /// The entries of a report other than charts.
-const FILES: [&str; 5] = ["report.json", "report.md", "report.html", RUNS, AGAINST];
+const FILES: [&str; 7] =
+    ["report.json", "report.md", "report.html", "report.sellers.csv", "report.buyers.csv", RUNS, AGAINST];
 /// The subdirectory for the other build's report.
 pub const AGAINST: &str = "against";
 /// Prefixes of the charts' file names.
@@ -28,7 +30,9 @@ impl Document for Report {
     }
 
     fn pages(&self, charts: &[Chart]) -> Vec<(&'static str, String)> {
-        vec![("md", markdown(self, charts)), ("html", page(self, charts))]
+        let tables = means::SIDES.into_iter().zip(means::tables(self));
+        let tables = tables.map(|((_, extension), table)| (extension, means::csv(&table)));
+        [("md", markdown(self, charts)), ("html", page(self, charts))].into_iter().chain(tables).collect()
     }
 }
 
@@ -90,7 +94,7 @@ mod tests {
         let text = std::fs::read_to_string(folder.path().join("report/report.json")).unwrap();
         let again: Report = serde_json::from_str(&text).unwrap();
         assert_eq!(serde_json::to_value(&again).unwrap(), serde_json::to_value(&report).unwrap());
-        for name in ["report.md", "report.html", "distribution-1.svg"] {
+        for name in ["report.md", "report.html", "report.buyers.csv", "distribution-1.svg"] {
             assert!(folder.path().join("report").join(name).exists(), "{name}");
         }
     }
@@ -123,7 +127,7 @@ mod tests {
             report.save(folder.path()).unwrap();
             let destination = archive(folder.path()).unwrap().unwrap();
             assert_eq!(destination, folder.path().join("earlier").join(n));
-            assert_eq!(names(&destination).len(), 3 + 2 * 4 + 1, "{:?}", names(&destination));
+            assert_eq!(names(&destination).len(), 5 + 2 * 4 + 1, "{:?}", names(&destination));
             assert_eq!(names(folder.path()).len(), 2, "{:?}", names(folder.path()));
         }
     }

@@ -1,10 +1,11 @@
 //! `bench scenarios`: sellers and buyers make every API call through the client library while processes die.
 //!
 //! `sweep` repeats `run` for each setting, and `series` persists the results. `report` is their JSON form,
-//! `view` aggregates it, and `charts` and `render` present it.
+//! `view` aggregates it, and `means`, `charts` and `render` present it.
 
 mod charts;
 mod directory;
+mod means;
 mod render;
 mod report;
 mod run;
@@ -53,7 +54,7 @@ pub struct ScenariosArgs {
     /// Random seed for the workload.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// Directory for the report: Markdown, HTML, charts, JSON. An existing report moves to the subdirectory
+    /// Directory for the report: Markdown, HTML, charts, CSV, JSON. An existing report moves to the subdirectory
     /// `earlier`.
     #[arg(long, value_name = "DIR", default_value = "report")]
     report: PathBuf,

@@ -6,6 +6,7 @@ use agora_workload::latency::Latencies;
 use agora_workload::report::{Chart, Tone, Verdict};
 use agora_workload::{Block, Table, to_html, to_markdown, to_text};
 
+use super::means;
 use super::report::{Report, RunReport};
 use super::scenario::Scenario;
 use super::view::{View, WAITS};
@@ -77,11 +78,17 @@ fn blocks(report: &Report, charts: &[Chart]) -> Vec<Block> {
     let mut take_charts = |suffix: &str| -> Vec<Block> {
         charts.extract_if(.., |chart| chart.name.ends_with(suffix)).map(Block::Chart).collect()
     };
+    blocks.extend(report.remarks().map(Block::Note));
+    for ((side, _), table) in
+        means::SIDES.into_iter().zip(means::tables(report)).filter(|it| !it.1.rows.is_empty())
+    {
+        blocks.extend([Block::Heading(format!("{side}: mean response times in ms")), Block::Table(table)]);
+    }
+    blocks.push(Block::Heading("Failover".into()));
     if let Some(middle) = views.get(views.len() / 2) {
         blocks.extend(take_charts(&format!("around-the-failure-{}", middle.clients)));
     }
     blocks.extend([Block::Table(summary(report)), Block::Remark(CAPTION.into())]);
-    blocks.extend(report.remarks().map(Block::Note));
     blocks.push(Block::Heading("Method".into()));
     blocks.extend(report.about.blocks());
     blocks.push(Block::Terms(&NOTES));
@@ -226,14 +233,16 @@ mod tests {
     }
 
     #[test]
-    fn the_page_opens_with_the_verdict_and_the_failover_chart() {
+    fn the_page_opens_with_the_verdict_the_mean_response_times_and_the_failover_chart() {
         let report = report();
         let page = page(&report, &super::super::charts::charts(&report).unwrap());
         let parts = [
             "1 of 4 calls failed",
             "740 ms",
-            "Throughput around the failure",
             "<table",
+            ">2.00<",
+            "Throughput around the failure",
+            "calls/s, 1+1",
             "Spread between runs",
         ];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted());

@@ -13,6 +13,9 @@ use super::scenario::{Scenario, Setting};
 use crate::report::About;
 use crate::runner::recorder::count_error;
 
+/// The kernel's own threads, which write to the disk, count as other processes and stay below this.
+const OTHERS_PERCENT_MIN: f64 = 10.0;
+
 /// The raw observations of one run.
 pub struct Trace {
     pub began: Instant,
@@ -76,6 +79,9 @@ pub struct RunReport {
     pub complete: bool,
     #[serde(default)]
     pub steal_percent: Option<f64>,
+    /// The share of the machine's CPUs that processes outside the benchmark took.
+    #[serde(default)]
+    pub others_percent: Option<f64>,
     /// Earlier attempts that exceeded `--steal-max`.
     #[serde(default)]
     pub discarded: u32,
@@ -146,6 +152,7 @@ impl Run {
             died_at_s: failure.map(|(_, at)| rounded((*at - trace.began).as_secs_f64())),
             complete: failure.is_some_and(was_observed) && trace.samples.len() >= trace.planned,
             steal_percent: None,
+            others_percent: None,
             discarded: 0,
             functions: functions.collect(),
             error_kinds,
@@ -213,9 +220,9 @@ impl Report {
         run.complete || self.runs.iter().all(|run| !run.complete)
     }
 
-    /// Caveats about incomplete runs and steal time.
+    /// Caveats about incomplete runs, and about CPU time that went elsewhere.
     pub fn remarks(&self) -> impl Iterator<Item = String> {
-        self.incomplete().map(str::to_owned).into_iter().chain(self.steal())
+        self.incomplete().map(str::to_owned).into_iter().chain(self.others()).chain(self.steal())
     }
 
     fn incomplete(&self) -> Option<&'static str> {
@@ -225,6 +232,17 @@ impl Report {
         } else {
             "Runs that were interrupted, or in which processes died only after the last call, are excluded."
         })
+    }
+
+    fn others(&self) -> Option<String> {
+        let shown = Vec::from_iter(self.runs.iter().filter(|run| self.shows(run)));
+        let shared =
+            || shown.iter().filter_map(|run| run.others_percent).filter(|it| *it >= OTHERS_PERCENT_MIN);
+        let (most, count, runs) = (shared().reduce(f64::max)?, shared().count(), shown.len());
+        Some(format!(
+            "Other processes took up to {most:.0} % of the CPU, in {count} of {runs} runs. Those runs are slower for it, \
+             so do not compare the scenarios: repeat on an idle machine."
+        ))
     }
 
     fn steal(&self) -> Option<String> {
@@ -321,6 +339,15 @@ pub mod tests {
         assert!(run.is_disturbed(5.0) && !run.is_disturbed(7.5));
         let remarks: String = report.remarks().collect();
         assert!(remarks.contains("7.5 % in the worst") && remarks.ends_with("discarded: 2."), "{remarks}");
+    }
+
+    #[test]
+    fn other_processes_are_named_once_they_take_a_tenth_of_the_cpu() {
+        let mut report = report();
+        report.runs[0].others_percent = Some(9.9);
+        assert_eq!(report.remarks().count(), 0);
+        report.runs[0].others_percent = Some(61.2);
+        assert!(String::from_iter(report.remarks()).contains("up to 61 % of the CPU, in 1 of 1 runs"));
     }
 
     #[test]

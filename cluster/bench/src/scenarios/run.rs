@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::report::{Run, Trace};
 use super::scenario::{Scenario, Setting};
-use crate::host::{Ticks, steal_percent};
+use crate::host::{Ticks, family_cpu_time, others_percent, steal_percent};
 use crate::runner::Runner;
 
 /// Collects into `samples`, where the caller can watch the progress. An interruption yields a partial run.
@@ -27,7 +27,12 @@ pub async fn run(
     let planned: usize = clients.iter().map(Shopper::calls_left).sum();
     samples.lock().reserve(planned);
     let (midpoint, mut tasks) = (Arc::new(Notify::new()), JoinSet::new());
-    let (ticks, began) = (Ticks::now(), Instant::now());
+    let own_cpu = || {
+        family_cpu_time(
+            cluster.names().into_iter().filter_map(|name| cluster.watch(&name).ok()?.borrow().pid()),
+        )
+    };
+    let (ticks, cpu_before, began) = (Ticks::now(), own_cpu(), Instant::now());
     for mut client in clients {
         let (samples, midpoint, stop) = (Arc::clone(samples), Arc::clone(&midpoint), stop.clone());
         tasks.spawn(async move {
@@ -54,10 +59,12 @@ pub async fn run(
         anyhow::Ok(half_done)
     };
     let (half_done, failure) = tokio::try_join!(finished, async { failure.await.transpose() })?;
-    let (took, steal_percent) = (began.elapsed(), steal_percent(ticks, Ticks::now()));
+    let (took, ticks_after) = (began.elapsed(), Ticks::now());
+    let own = own_cpu().zip(cpu_before).and_then(|(after, before)| after.checked_sub(before));
     let samples = std::mem::take(&mut *samples.lock());
     let mut run = Run::new(setting, &Trace { began, took, failure, half_done, planned, samples })?;
-    run.report.steal_percent = steal_percent;
+    run.report.steal_percent = steal_percent(ticks, ticks_after);
+    run.report.others_percent = own.and_then(|own| others_percent(ticks, ticks_after, own));
     Ok(run)
 }
 

@@ -26,6 +26,7 @@ macro_rules! functions {
     };
 }
 
+// The sellers' come first.
 functions! {
     CreateSeller: "create_seller",
     LoginSeller: "login_seller",
@@ -53,6 +54,11 @@ functions! {
 }
 
 impl Function {
+    /// Whether sellers call it, and not buyers.
+    pub fn is_sellers(self) -> bool {
+        self < Function::CreateBuyer
+    }
+
     /// Whether a password may be hashed for it, which is slow on purpose.
     pub fn may_hash_password(self) -> bool {
         use Function::{CreateBuyer, CreateSeller, LoginBuyer, LoginSeller};
