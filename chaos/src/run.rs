@@ -164,7 +164,13 @@ async fn record_phases(
 
     let canaries = Canaries::start(cluster, &recorder)?;
     let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
-    let timeline = Arc::new(Timeline::new(origin, progress.listener()));
+    let (show, history) = (progress.listener(), Arc::clone(&recorder));
+    let timeline = Arc::new(Timeline::new(origin, move |entry| {
+        show(entry);
+        if let Some(victim) = entry.happening.victim() {
+            history.add_fault(entry.at_ns, victim, serde_json::json!(entry.happening));
+        }
+    }));
     let from_ns = recorder.now_ns();
     let injector = Injector::new(
         cluster.clone(),

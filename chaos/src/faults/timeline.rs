@@ -76,6 +76,21 @@ pub enum Happening {
     },
 }
 
+impl Happening {
+    /// Whom it concerns, if it is about a fault.
+    pub(crate) fn victim(&self) -> Option<&str> {
+        use Happening::{Background, Began, Died, Leads, LeftOut, Ready, Undone};
+        match self {
+            Began { process, .. } | Undone { process, .. } | Ready { process, .. } | Died { process, .. } => {
+                Some(process)
+            }
+            LeftOut { target, .. } => Some(target),
+            Background { .. } => Some("the cluster"),
+            Leads { .. } => None,
+        }
+    }
+}
+
 impl fmt::Display for Happening {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

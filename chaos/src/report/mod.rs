@@ -14,7 +14,7 @@ use agora_checker::check::Check;
 use agora_checker::readings::Readings;
 use serde::Serialize;
 
-use crate::faults::{Bar, CustomerNodes, Entry, Happening, Plan};
+use crate::faults::{Bar, CustomerNodes, Entry, Plan};
 
 pub use availability::{Availability, Counts, Course, FaultGap, Gap};
 pub(crate) use availability::{is_customer_write, is_product_write};
@@ -152,16 +152,6 @@ impl Report {
         let failure = self.failure.iter().map(|failure| format!("the chaos tool failed: {failure}"));
         let others = [self.limits.clone(), self.cut_short.clone(), doubts];
         others.into_iter().flatten().chain(unread).chain(failure)
-    }
-
-    /// Summarizes the faults injected during the workload, and those skipped.
-    pub(crate) fn hits(&self) -> String {
-        let left_out = |entry: &&Entry| matches!(entry.happening, Happening::LeftOut { .. });
-        format!(
-            "processes were hit by faults {} times; {} faults were skipped",
-            self.availability.gaps_by_fault.iter().map(|gap| gap.times).sum::<usize>(),
-            self.timeline.iter().filter(left_out).count()
-        )
     }
 
     /// How long the workload ran.

@@ -19,7 +19,8 @@ const OVERLAP_NOTE: &str = "The longest gap between successes, by fault. A gap c
 pub fn print(report: &Report) {
     say!("\n{}", verdict(report).detail);
     say!("{}", to_text(&[availability(report), checks(&report.checks), caveats(report)].concat()));
-    say!("{}. Seed {}. Reproduce: {}", report.ending.tell(), report.plan.seed, report.again);
+    let Verdict { headline, .. } = verdict(report);
+    say!("{headline}. Seed {}. Reproduce: {}", report.plan.seed, report.again);
     say!("({})", report.program);
 }
 
@@ -50,9 +51,12 @@ fn verdict(report: &Report) -> Verdict {
         Ending::Violation => Tone::Bad,
         Ending::Undecided | Ending::Interrupted | Ending::Vacuous | Ending::Failed => Tone::Inconclusive,
     };
-    let detail =
-        format!("{operations} operations of {clients} clients in {seconds:.1} s; {}.", report.hits());
-    Verdict { tone, headline: ending.tell().to_owned(), detail }
+    let hits: usize = report.availability.gaps_by_fault.iter().map(|gap| gap.times).sum();
+    let detail = format!(
+        "{operations} operations of {clients} clients in {seconds:.1} s; processes were hit by faults {hits} times."
+    );
+    let skipped = report.timeline.iter().filter(|entry| matches!(entry.happening, Happening::LeftOut { .. }));
+    Verdict { tone, headline: format!("{} (faults skipped: {})", ending.tell(), skipped.count()), detail }
 }
 
 fn caveats(report: &Report) -> Vec<Block> {

@@ -91,8 +91,10 @@ fn guarantees_hold_while_frontends_and_product_nodes_are_killed() {
             "{line}"
         );
         assert!(event["client"].is_u64() && event["op"].is_string() && event["key"].is_string(), "{line}");
-        operations += 1;
+        operations += u64::from(event["op"] != "fault");
     }
+    assert_eq!(lines.matches(r#""what":"began""#).count(), happened("began"));
+    assert!(text.contains(&format!("held (faults skipped: {})", happened("left_out"))), "{text}");
     assert!(operations >= report["availability"]["operations"].as_u64().unwrap());
 
     let program = &report["program"];

@@ -3,6 +3,7 @@
 mod action;
 mod answer;
 mod event;
+mod fault;
 pub mod feed;
 mod orders;
 mod reader;

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
+use super::fault::FaultLine;
 use super::{EVENTS_MAX, Event};
 
 /// A history can exceed `EVENTS_MAX` by the operations in flight at the limit and by the final reads.
@@ -30,7 +31,7 @@ pub enum KeptError {
     TooLong,
 }
 
-/// Reads a history from a JSON Lines file.
+/// Reads the operations of a JSON Lines file.
 ///
 /// # Errors
 /// The file is unreadable, malformed or too long.
@@ -49,8 +50,11 @@ pub fn read(path: &Path) -> Result<Vec<Event>, KeptError> {
             }
             _ => {}
         }
-        let event = serde_json::from_slice(line.trim_ascii_end())
-            .map_err(|error| KeptError::Line { line: number, error })?;
+        let event = match serde_json::from_slice(line.trim_ascii_end()) {
+            Ok(event) => event,
+            Err(_) if serde_json::from_slice::<FaultLine>(&line).is_ok() => continue,
+            Err(error) => return Err(KeptError::Line { line: number, error }),
+        };
         if events.len() == READ_MAX {
             return Err(KeptError::TooLong);
         }
@@ -75,7 +79,9 @@ mod tests {
     fn rejects_malformed_and_truncated_lines() {
         let line = r#"{"client":7,"op":"clear_cart","key":"cart:1","arg":null,"result":null,"outcome":"ok","start_ns":5,"end_ns":9,"session":3}"#;
         assert_eq!(read_back(&format!("{line}\n{line}\n")).unwrap().len(), 2);
-        for malformed in [&line[..40], "{}", &line.replace("clear_cart", "clear_card"), ""] {
+        let fault = serde_json::to_string(&FaultLine::new(7, "product-2".into(), "killed".into())).unwrap();
+        assert_eq!(read_back(&format!("{line}\n{fault}\n{line}\n")).unwrap().len(), 2);
+        for malformed in [&fault[..40], &line[..40], "{}", &line.replace("clear_cart", "clear_card"), ""] {
             let error = read_back(&format!("{line}\n{malformed}\n")).unwrap_err();
             assert!(error.to_string().starts_with("line 2: "), "{error}");
         }

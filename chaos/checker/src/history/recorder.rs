@@ -8,8 +8,10 @@ use std::time::Instant;
 
 use agora_clients::Error;
 use parking_lot::Mutex;
+use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
+use super::fault::FaultLine;
 use super::{Event, Outcome};
 
 /// The maximum number of operations in a run. The checkers need all of them in memory, so a run ends early at
@@ -78,16 +80,16 @@ impl Recorder {
             Outcome::Fail => state.counts.fail += 1,
             Outcome::Info => state.counts.info += 1,
         }
-        if state.error.is_none()
-            && let Some(file) = &mut state.file
-            && let Err(error) = write_line(file, &event)
-        {
-            state.error = Some(error);
-        }
+        state.write(&event);
         state.events.push(event);
         if state.events.len() == self.most {
             self.full.cancel();
         }
+    }
+
+    /// Notes in the file what a fault did to `target`. No check reads it.
+    pub fn add_fault(&self, at_ns: u64, target: &str, what: serde_json::Value) {
+        self.state.lock().write(&FaultLine::new(at_ns, target.into(), what));
     }
 
     /// Allocates a number for a new login session.
@@ -146,7 +148,15 @@ impl Recorder {
     }
 }
 
-fn write_line(file: &mut BufWriter<File>, event: &Event) -> io::Result<()> {
-    serde_json::to_writer(&mut *file, event)?;
+impl State {
+    fn write(&mut self, line: &impl Serialize) {
+        if let (None, Some(file)) = (&self.error, &mut self.file) {
+            self.error = write_line(file, line).err();
+        }
+    }
+}
+
+fn write_line(file: &mut BufWriter<File>, line: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *file, line)?;
     file.write_all(b"\n")
 }
