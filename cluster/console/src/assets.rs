@@ -9,6 +9,8 @@ const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
+const VIEWER: &str = include_str!("../web/manual.html");
 
 macro_rules! pages {
     ($($name:literal),* $(,)?) => {
@@ -65,6 +67,15 @@ pub async fn serve(uri: Uri) -> Response {
         "/messages.js" => (SCRIPT, include_str!("../web/messages.js")),
         "/processes.js" => (SCRIPT, include_str!("../web/processes.js")),
         "/ring.js" => (SCRIPT, include_str!("../web/ring.js")),
+        "/manual/index" => (HTML, VIEWER),
+        "/manual/index.md" => (TEXT, include_str!("../../../README.md")),
+        "/manual/bench/around-the-failure-10.svg" => {
+            (SVG, include_str!("../../../docs/bench/around-the-failure-10.svg"))
+        }
+        "/manual/console.png" => {
+            return ([(CONTENT_TYPE, "image/png")], &include_bytes!("../../../docs/console.png")[..])
+                .into_response();
+        }
         path => match manual(path) {
             Some(file) => file,
             None => {
@@ -80,8 +91,8 @@ pub async fn serve(uri: Uri) -> Response {
 fn manual(path: &str) -> Option<(&'static str, &'static str)> {
     let file = path.strip_prefix("/manual/")?;
     MANUAL.iter().find_map(|&(name, markdown)| match file.strip_prefix(name)? {
-        "" => Some((HTML, include_str!("../web/manual.html"))),
-        ".md" => Some(("text/plain; charset=utf-8", markdown)),
+        "" => Some((HTML, VIEWER)),
+        ".md" => Some((TEXT, markdown)),
         _ => None,
     })
 }

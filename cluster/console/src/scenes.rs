@@ -175,7 +175,11 @@ fn first(trace: &Trace, from_us: i64, is_wanted: impl Fn(&Step) -> bool) -> Resu
 /// From the first step until the node that missed a message has committed its slot.
 fn recovery(trace: &Trace) -> Result<(i64, i64)> {
     let lost = first(trace, 0, Step::is_lost)?;
-    let nack = first(trace, lost.at_us, |step| step.label.kind == "AskEntries")?;
-    let is_its_commit = |step: &Step| step.label.kind == "Commit" && trace.name(step) == trace.name(nack);
-    Ok((first(trace, 0, |_| true)?.at_us, first(trace, nack.at_us, is_its_commit)?.at_us))
+    let next = |from_us, kind: &str| {
+        first(trace, from_us, |step| {
+            step.label.kind == kind && Some(trace.name(step)) == trace.addressee(lost)
+        })
+    };
+    let nack = next(lost.at_us, "AskEntries")?;
+    Ok((first(trace, 0, |_| true)?.at_us, next(nack.at_us, "Commit")?.at_us))
 }

@@ -68,7 +68,9 @@ function spans(text) {
     if (part.startsWith("**")) return html("b", "", ...spans(part.slice(2, -2)));
     if (part.startsWith("*")) return html("i", "", ...spans(part.slice(1, -1)));
     const [label, target] = part.slice(part.indexOf("[") + 1, -1).split("](");
-    return link(label, target);
+    return part.startsWith("!")
+      ? Object.assign(html("img", "figure"), { src: target, alt: label })
+      : link(label, target);
   });
 }
 
@@ -83,12 +85,29 @@ function link(label, target) {
       href: isPage ? target.replace(".md", "") : target,
     });
   }
-  // The program holds no pictures, reports or source files, so the reader gets their path in the repository.
+  // The program holds no reports or source files, so the reader gets their path in the repository.
   const path = target.startsWith("../") ? target.slice(3) : `docs/${target}`;
   return html("span", "", ...spans(label), label.includes(path) ? "" : html("span", "muted", ` (${path})`));
 }
 
-const markdown = await (await fetch(`${location.pathname}.md`)).text();
+/**
+ * The README's table of the manual, with its links as a page of the manual would have them.
+ * @param {string} readme
+ */
+function contents(readme) {
+  const section = readme.split(/^## /m).find((text) => text.startsWith("Documentation"));
+  return `# ${section}`.replace(/\]\((docs\/)?(?!http)/g, (_, docs) => (docs ? "](" : "](../"));
+}
+
+// The way back needs the token, which only the console's own address has.
+if (document.referrer.startsWith(`${location.origin}/`) && document.referrer.includes("token=")) {
+  sessionStorage.setItem("console", document.referrer);
+}
+const way = sessionStorage.getItem("console");
+if (way) Object.assign(byId("console-link"), { href: way, hidden: false });
+
+const text = await (await fetch(`${location.pathname}.md`)).text();
+const markdown = location.pathname.endsWith("/index") ? contents(text) : text;
 byId("manual").append(...(markdown.replaceAll("\r", "").match(BLOCK) ?? []).flatMap(block));
 document.title = `${document.querySelector("h1")?.textContent} · Agora manual`;
 for (const [number, figure] of document.querySelectorAll("figure").entries()) {

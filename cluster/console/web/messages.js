@@ -11,6 +11,8 @@ let view;
 let [isRecording, isDragging] = [false, false];
 /** @type {SVGElement[]} */
 let steps = [];
+/** @type {SVGElement[]} One for each step, in a layer above the arrows. */
+let labels = [];
 /** -1 shows the whole picture. */
 let current = -1;
 
@@ -75,21 +77,22 @@ async function record(scene) {
   if (typeof picture === "string") return report(picture);
   byId("picture").replaceChildren(picture);
   steps = [.../** @type {NodeListOf<SVGElement>} */ (picture.querySelectorAll(".step"))];
-  for (const [index, step] of steps.entries()) step.onclick = () => show(index);
+  labels = [.../** @type {NodeListOf<SVGElement>} */ (picture.querySelectorAll(".label"))];
+  for (const [index, part] of [...steps.entries(), ...labels.entries()]) part.onclick = () => show(index);
   byId("stepper").hidden = !steps.length;
   show(-1);
 }
 
 /** @param {number} wanted */
 function show(wanted) {
-  steps[current]?.classList.remove("current");
+  for (const parts of [steps, labels]) parts[current]?.classList.remove("current");
   current = Math.max(-1, Math.min(wanted, steps.length - 1));
   const step = steps[current];
   if (!step) {
     fill(byId("step"), `${steps.length} steps`);
     return fill(byId("why"), "Go through them with the keys ← and →, or click one. Escape shows all again.");
   }
-  step.classList.add("current");
+  for (const parts of [steps, labels]) parts[current].classList.add("current");
   step.scrollIntoView({ block: "center", inline: "nearest" });
   const link = Object.assign(html("a", "", "Manual ↗"), {
     href: `manual/${step.dataset.link}`,

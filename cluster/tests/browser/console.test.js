@@ -113,7 +113,7 @@ test("each panel links to the manual, and every link from there on resolves", as
   assert.equal(await page.locator("main h2:not(:has(a)), .card:not(:has(h2))").count(), 0);
   assert.equal(await page.$eval("#messages-link", (a) => a.href), demo.url.replace("/?", "/messages?"));
   const ownLinks = () =>
-    page.$$eval("a:not(#messages-link)", (all) =>
+    page.$$eval("a:not(#messages-link, #console-link)", (all) =>
       all.filter((a) => a.origin === location.origin).map((a) => a.href),
     );
   // A set's iterator also visits the links that are added on the way.
@@ -133,6 +133,18 @@ test("each panel links to the manual, and every link from there on resolves", as
   }
   assert(anchors.has(new URL("manual/raft", demo.url).href));
   assert.equal((await fetch(new URL("manual/rafts", demo.url))).status, 404);
+});
+
+test("the manual has its pictures, a table of contents and a way back", async (t) => {
+  const home = await openPage(t, browser, demo.url);
+  const [page] = await Promise.all([home.waitForEvent("popup"), home.click('a[href="manual/raft"]')]);
+  for (const name of ["Console", "Performance"]) {
+    await page.getByRole("link", { name: "Contents" }).click();
+    await page.getByRole("link", { name, exact: true }).click();
+    await page.waitForFunction(() => document.querySelector("#manual img")?.naturalWidth > 0);
+  }
+  await page.click("#console-link");
+  await healthy(page);
 });
 
 test("the demo survives what its page does to it", async (t) => {

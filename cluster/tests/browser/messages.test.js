@@ -104,6 +104,10 @@ test("each scene shows its story", async (t) => {
   await t.test("a lost message", async () => {
     const lines = await play(page, "A lost message");
     assertInOrder(lines, /: Sequence.*lost: simulated loss/, /: AskEntries/, /: Entries/, /: Commit slot/);
+    const victim = lines.find((line) => line.includes("simulated loss")).match(/→ (\S+):/)[1];
+    assert(lines.at(-1).includes(`${victim}: Commit slot`), lines.join("\n"));
+    assert.match(await page.getAttribute(".step.lost", "data-why"), /never arrived/);
+    assert.doesNotMatch(await page.textContent("#picture"), /\bm\d\b|…/);
   });
 
   await t.test("the slider loses messages until it is set back", async () => {

@@ -39,7 +39,8 @@ pub(crate) fn assemble(processes: Vec<Process>, mut tapes: Vec<Tape>) -> Trace {
     for (tape, records) in records.into_iter().enumerate() {
         for ((record, partner), &at_us) in records.into_iter().zip(&partners[tape]).zip(&times[tape]) {
             let (event, key, mut process) = (record.event(), record.key, tapes[tape].process);
-            let Some(label) = record.label else { continue };
+            let Some(mut label) = record.label else { continue };
+            label.summary = with_names(&label.summary, &processes, process);
             let what = match (event, *partner) {
                 (Event::Local, _) => What::Local { took_us: record.took_us },
                 (Event::Sent, Some((receiver, receipt))) => {
@@ -78,6 +79,17 @@ pub(crate) fn assemble(processes: Vec<Process>, mut tapes: Vec<Tape>) -> Trace {
         .iter()
         .map(|name| format!("{name} is not traced: it was not in the cluster file at the start"));
     Trace { processes, steps, warnings: warnings.collect() }
+}
+
+/// A protocol knows a member only by its id, which it writes as the word `m2`.
+fn with_names(summary: &str, processes: &[Process], writer: usize) -> String {
+    let named = summary.split_inclusive(|it: char| !it.is_alphanumeric()).flat_map(|piece| {
+        let (word, rest) = piece.split_at(piece.trim_end_matches(|it: char| !it.is_alphanumeric()).len());
+        let id = word.strip_prefix('m').and_then(|id| id.parse().ok());
+        let member = id.and_then(|id| find(processes, writer, &To::Member(id)).ok());
+        [member.map_or(word, |member| &processes[member].name), rest]
+    });
+    named.collect()
 }
 
 fn is_received_call(record: &Record) -> bool {

@@ -138,3 +138,14 @@ fn a_long_interval_between_batches_shows_as_silence() {
     let [step] = &cluster.trace().steps[..] else { panic!("one event") };
     assert_eq!((step.at_us, &*step.label.summary), (1_200_000, "Silent: its reports stop for 2000.00 ms"));
 }
+
+#[test]
+fn a_member_is_called_by_its_name() {
+    let process = |role, name: &str, id| Process { name: name.into(), role: Some(role), member: Some(id) };
+    let processes = [process(Role::Product, "product-2", 1), process(Role::Customer, "customer-2", 1)];
+    assert_eq!(
+        with_names("epoch 3.m1: m1/1#7, m9 term1 m1x — m1", &processes, 1),
+        "epoch 3.customer-2: customer-2/1#7, m9 term1 m1x — customer-2"
+    );
+    assert_eq!(with_names("TransferLeader to m1", &processes, 0), "TransferLeader to product-2");
+}

@@ -44,9 +44,10 @@ fn cause(earlier: &[Step], step: &Step) -> Option<usize> {
         earlier.iter().enumerate().filter(|(_, other)| step.process != CLIENT && can_wait_for(other));
     // A late acknowledgement may arrive between a write's commit and its response.
     let write = earlier.iter().rfind(|call| call.key == !step.key && call.label.class() == Class::Call);
-    let is_its_commit = |other: &Step| {
-        kind(&other.label.kind).stage == Stage::Commit && write.is_some_and(|call| call.at_us < other.at_us)
-    };
+    let answers_since =
+        |at_us| step.label.kind == "ForwardReply" || write.is_some_and(|call| call.at_us < at_us);
+    let is_its_commit =
+        |other: &Step| kind(&other.label.kind).stage == Stage::Commit && answers_since(other.at_us);
     let ends =
         candidates.filter_map(|(index, other)| Some((is_its_commit(other), ended_here(other)?, index)));
     ends.filter(|(_, ended_us, _)| *ended_us <= began_us).max().map(|(.., index)| index)

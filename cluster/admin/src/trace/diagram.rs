@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 pub const STYLE: &str = include_str!("diagram.css");
 
 const MARGIN: f64 = 12.0;
-const HEAD_HEIGHT: f64 = 36.0;
+const HEAD_HEIGHT: f64 = 26.0;
 const CAPTION_LINE: f64 = 18.0;
 
 /// Where the style comes from.
@@ -24,14 +24,16 @@ pub struct Diagram {
     pub(crate) class: &'static str,
     /// A title, and then notes.
     pub(crate) caption: Vec<String>,
-    /// Each process's name, and a second line.
-    pub(crate) lanes: Vec<(String, String)>,
+    /// Each process's name.
+    pub(crate) lanes: Vec<String>,
     pub(crate) lane_width: f64,
     /// The room before the first line, for the times.
     pub(crate) indent: f64,
     pub(crate) row_height: f64,
     /// What stands in the margin of each row.
     pub(crate) rows: Vec<String>,
+    /// The rows that stand for a pause, with their labels.
+    pub(crate) pauses: Vec<(usize, String)>,
     pub(crate) items: Vec<Item>,
 }
 
@@ -45,6 +47,7 @@ pub(crate) struct Item {
     /// A further class for the style sheet.
     pub class: &'static str,
     pub label: String,
+    pub is_label_left: bool,
     /// Shown under the pointer.
     pub tip: String,
     /// Why it happens, and a page of the manual.
@@ -122,20 +125,27 @@ impl Diagram {
         for (row, time) in self.rows.iter().enumerate() {
             text(out, (MARGIN, self.place((0, row)).1 + 3.0), r#" class="faint""#, time)?;
         }
-        self.items.iter().try_for_each(|item| self.write_item(out, item))?;
+        // The labels come last, so that no arrow is drawn over one.
+        let mut labels = String::new();
+        for (row, words) in &self.pauses {
+            let y = self.place((0, *row)).1;
+            write!(out, r#"<path class="pause" d="M0 {y:.0}H{width:.0}"/>"#)?;
+            text(&mut labels, (width / 2.0, y + 4.0), r#" class="name" text-anchor="middle""#, words)?;
+        }
+        self.items.iter().try_for_each(|item| self.write_item(out, &mut labels, item))?;
+        write!(out, r#"<g class="labels">{labels}</g>"#)?;
         write!(
             out,
             r#"<g class="heads"><rect class="paper" y="{top:.0}" width="100%" height="{HEAD_HEIGHT}"/>"#
         )?;
-        for (lane, (name, detail)) in self.lanes.iter().enumerate() {
+        for (lane, name) in self.lanes.iter().enumerate() {
             let x = self.place((lane, 0)).0;
             text(out, (x, top + 17.0), r#" class="name" text-anchor="middle""#, name)?;
-            text(out, (x, top + 30.0), r#" class="faint" text-anchor="middle""#, detail)?;
         }
         writeln!(out, "</g></svg>")
     }
 
-    fn write_item(&self, out: &mut String, item: &Item) -> fmt::Result {
+    fn write_item(&self, out: &mut String, labels: &mut String, item: &Item) -> fmt::Result {
         let (x, y) = self.place(item.at);
         let mut label_at = (x + 7.0, y + 3.0);
         let (class, path) = match item.shape {
@@ -173,7 +183,13 @@ impl Diagram {
             escaped(why)
         )?;
         write!(out, r#"<title>{}</title><path d="{path}"/>"#, escaped(&item.tip))?;
-        text(out, label_at, "", &item.label)?;
-        writeln!(out, "</g>")
+        writeln!(out, "</g>")?;
+        write!(labels, r#"<g class="label">"#)?;
+        if item.is_label_left {
+            text(labels, (x - 7.0, label_at.1), r#" text-anchor="end""#, &item.label)?;
+        } else {
+            text(labels, label_at, "", &item.label)?;
+        }
+        writeln!(labels, "</g>")
     }
 }

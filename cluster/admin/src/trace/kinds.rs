@@ -25,6 +25,12 @@ pub(crate) struct Kind {
 
 type Row = (&'static str, Stage, &'static str, &'static str);
 
+/// Whatever its kind, its receiver did not act on it.
+pub(crate) const WHY_LOST: (&str, &str) = (
+    "This message never arrived. Its sender can’t tell, so the protocol must notice the gap or do without it.",
+    "transport#timers",
+);
+
 /// The databases have too many calls to list.
 const ANY_CALL: Row =
     ("", Call, "guarantees", "A call to a database. If it fails, the caller repeats it at another node.");
@@ -48,7 +54,7 @@ const KINDS: &[Row] = &[
     ("AskEmpty Empty Probe", Other, "broadcast#bootstrap-lost-disks-and-catch-up", "Empty members check that no group exists, before they bootstrap one."),
     ("Heartbeat", Other, "transport#timers", "It shows that the sender is alive, and carries its progress, which reveals lost messages."),
     ("Forward", Submit, "raft#a-write", "Only the leader appends to the log, so a follower passes its commands on."),
-    ("ForwardReply", Commit, "raft#a-write", "The leader returns the responses to the forwarded commands."),
+    ("ForwardReply", Respond, "raft#a-write", "The leader returns the responses to the forwarded commands."),
     ("Append", Propose, "raft#a-write", "The leader sends a follower new entries, or just the commit index; the reply to that counts as a heartbeat. Followers that the quorum does not need get theirs later."),
     ("AppendReply", Acknowledge, "raft#a-write", "The follower has the entries on disk, unless its log does not match. A majority of such replies commits them."),
     ("ReadIndex", Propose, "raft#a-read", "Before it reads, a follower asks the leader how far the log is committed."),

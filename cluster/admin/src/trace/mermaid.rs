@@ -17,7 +17,7 @@ fn figure(text: &str) -> Option<Diagram> {
         } else if let Some(participant) = line.strip_prefix("participant ") {
             let (id, name) = participant.split_once(" as ").unwrap_or((participant, participant));
             ids.push(id);
-            lanes.push((name.to_owned(), String::new()));
+            lanes.push(name.to_owned());
         } else {
             let ((ends, words), row) = (line.split_once(": ")?, items.len());
             let lane = |id: &str| ids.iter().position(|other| *other == id.trim());
@@ -42,6 +42,7 @@ fn figure(text: &str) -> Option<Diagram> {
                 class,
                 tip: label.clone(),
                 label,
+                is_label_left: false,
                 why: ("", ""),
             });
         }
@@ -55,6 +56,7 @@ fn figure(text: &str) -> Option<Diagram> {
         indent: 70.0,
         row_height: 28.0,
         rows,
+        pauses: Vec::new(),
         items,
     })
 }

@@ -12,7 +12,7 @@ pub(crate) struct Process {
     pub name: String,
     /// `None` for the one that stands for all callers outside the trace.
     pub role: Option<Role>,
-    /// The id by which the summaries know a member of a group.
+    /// The id by which the records know a member of a group.
     pub member: Option<u32>,
 }
 
@@ -119,6 +119,12 @@ impl Trace {
         &self.processes[step.process].name
     }
 
+    /// The process that a message was meant for.
+    pub fn addressee(&self, step: &Step) -> Option<&str> {
+        let What::Message { to, .. } = step.what else { return None };
+        Some(&self.processes[to].name)
+    }
+
     /// A step in one line, without its time.
     pub(crate) fn line(&self, step: &Step) -> String {
         let (from, summary) = (self.name(step), &step.label.summary);
@@ -137,13 +143,6 @@ impl Trace {
     }
 
     pub fn write_text(&self, out: &mut dyn Write) -> io::Result<()> {
-        for group in self.processes.chunk_by(|a, b| a.role == b.role) {
-            let ids =
-                Vec::from_iter(group.iter().filter_map(|it| Some(format!("m{} is {}", it.member?, it.name))));
-            if !ids.is_empty() {
-                writeln!(out, "# {}", ids.join(", "))?;
-            }
-        }
         self.steps.iter().try_for_each(|step| writeln!(out, "{:>11}  {}", ms(step.at_us), self.line(step)))
     }
 
