@@ -2,7 +2,15 @@
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder, Terminator};
 
-use crate::verbatim;
+const EXPORT_HEADER: &str =
+    "item_id,seller_id,name,category,keywords,condition,price,quantity,thumbs_up,thumbs_down";
+
+/// Whether the file is from `agora export items`. Its rows end with a bare line feed, so a carriage return belongs to a text.
+fn is_export(text: &str) -> bool {
+    text.strip_prefix(EXPORT_HEADER)
+        .and_then(|rest| rest.split('\n').next())
+        .is_some_and(|rest| !rest.contains('\r'))
+}
 
 /// Appended as a last row. If it turns up inside a cell, a quote was left open, which the parser tolerates.
 const END: &str = "\0";
@@ -12,7 +20,7 @@ const ROWS_MAX: usize = 1 << 20;
 
 pub struct Sheet {
     text: String,
-    /// See [`verbatim`].
+    /// See [`verbatim`](crate::verbatim).
     pub is_verbatim: bool,
 }
 
@@ -35,7 +43,7 @@ pub struct Row {
 impl Sheet {
     pub fn new(text: &str) -> Self {
         let text = text.trim_start_matches('\u{feff}').trim_end_matches('\x1a');
-        if verbatim::is_export(text) {
+        if is_export(text) {
             return Sheet { text: [text, "\n", END].concat(), is_verbatim: true };
         }
         let mut lines = text.split('\r');

@@ -14,16 +14,8 @@ use crate::header::Header;
 use crate::sheet::Row;
 use crate::{Offer, cells};
 
-const HEADER: &str =
-    "item_id,seller_id,name,category,keywords,condition,price,quantity,thumbs_up,thumbs_down";
+/// In the header of an export.
 const SELLER_COLUMN: usize = 1;
-
-/// Whether the file is such an export. Its rows end with a bare line feed, so a carriage return belongs to a text.
-pub fn is_export(text: &str) -> bool {
-    text.strip_prefix(HEADER)
-        .and_then(|rest| rest.split('\n').next())
-        .is_some_and(|rest| !rest.contains('\r'))
-}
 
 pub fn restore(offer: &mut Offer, header: &Header, row: &Row) {
     offer.seller = row.untrimmed(SELLER_COLUMN).and_then(|cell| cell.parse().ok());
