@@ -46,6 +46,8 @@ test("a list in yen is imported and paid in whole yen", async (t) => {
   await enter(page, { "Max price": "$30" });
   await see(page, /in \$, but this shop sells in JPY/);
   await enter(page, { Search: "sencha", "Max price": "¥2,980" });
+  // The new results would replace the button, and clear its message.
+  await page.getByText("Whisk").waitFor({ state: "detached" });
   await press(page, "Add to cart: Sencha");
   await page.getByRole("status").getByText("Added Sencha").waitFor();
   await page.goto(`${shop.urls.buyer[0]}/#/checkout`);
