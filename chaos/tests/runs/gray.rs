@@ -39,7 +39,9 @@ fn stall(nodes: &[&str]) -> Vec<String> {
     for node in nodes {
         std::fs::write(directory.join(node), "refuse_writes=yes").unwrap();
     }
-    std::thread::sleep(std::time::Duration::from_secs(64));
+    // Purchases count as stalled only from the first attempt on, and a busy machine's buyers take long to get that far.
+    // The run itself waits until 80 s.
+    std::thread::sleep(std::time::Duration::from_secs(76));
     std::fs::remove_dir_all(directory).unwrap();
     let found = crate::run::violations(&run.ends_with(1));
     assert!(found.iter().all(|violation| violation.starts_with("progress: ")), "{found:#?}");
