@@ -27,7 +27,7 @@ pub const EXACT_MAX: i64 = (1 << 53) - 1;
 /// How much of an oversized body is drained, so that its sender sees the response instead of a reset.
 const DISCARDED_BYTES: usize = 1024 * 1024;
 /// How long a body may take to arrive.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<S: Send + Sync> FromRequest<S> for Fields {
     type Rejection = Problem;

@@ -7,7 +7,9 @@ mod calls;
 pub(crate) mod fuzz;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
+use std::task::Poll;
 use std::time::Duration;
 
 use agora_net::Io;
@@ -16,15 +18,16 @@ use agora_runtime::http::{Connections, Peer};
 use axum::extract::Request;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
+use bytes::BytesMut;
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
-use tokio_util::codec::LengthDelimitedCodec;
+use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 use tower::{Service, ServiceExt};
 
 use crate::problem::Problem;
-use crate::rest::body::BODY_BYTES;
+use crate::rest::body::{BODY_BYTES, RECEIVE_TIMEOUT};
 
 /// How long input is discarded after a framing error. Closing with unread input would reset the error away.
 const LINGER: Duration = Duration::from_secs(2);
@@ -58,7 +61,7 @@ where
         .num_skip(0)
         .length_adjustment(4)
         .new_read(connection);
-    while let Some(Some(frame)) = stop.run_until_cancelled(frames.next()).await {
+    while let Some(Some(frame)) = stop.run_until_cancelled(next_frame(&mut frames)).await {
         let request = match frame {
             Ok(frame) => calls::request(role, &frame[4..]),
             Err(_) if frames.read_buffer().is_empty() => break,
@@ -74,6 +77,19 @@ where
         send(frames.get_mut(), response).await?;
     }
     frames.get_mut().shutdown().await
+}
+
+/// A connection may idle between frames, but a frame that has begun gets as long as a REST body.
+async fn next_frame(frames: &mut FramedRead<impl Io, LengthDelimitedCodec>) -> Option<io::Result<BytesMut>> {
+    let mut deadline = None;
+    poll_fn(|context| match frames.poll_next_unpin(context) {
+        Poll::Pending if !frames.read_buffer().is_empty() => {
+            let deadline = deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(RECEIVE_TIMEOUT)));
+            deadline.as_mut().poll(context).map(|()| Some(Err(io::ErrorKind::TimedOut.into())))
+        }
+        other => other,
+    })
+    .await
 }
 
 /// The next frame's start is unknown, so the connection ends.
@@ -107,4 +123,29 @@ async fn send(connection: &mut impl Io, response: Response) -> io::Result<()> {
     let length = u32::try_from(reply.len()).map_err(io::Error::other)?;
     connection.write_all(&[&length.to_be_bytes(), &reply[..]].concat()).await?;
     connection.flush().await
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn half_a_frame_is_refused_as_soon_as_half_a_body_but_idling_is_not() {
+        let (mut client, server) = tokio::io::duplex(4096);
+        let service = tower::service_fn(async |_| Ok(().into_response()));
+        let peer = Peer(([127, 0, 0, 1], 1).into());
+        tokio::spawn(serve_connection(server, peer, Role::Buyer, service, CancellationToken::new()));
+        sleep(10 * RECEIVE_TIMEOUT).await;
+        let (began, mut reply) = (Instant::now(), Vec::new());
+        for part in [&b"\0\0"[..], b"\0\x20{"] {
+            client.write_all(part).await.unwrap();
+            sleep(RECEIVE_TIMEOUT / 3).await;
+        }
+        tokio::time::timeout(10 * RECEIVE_TIMEOUT, client.read_to_end(&mut reply)).await.unwrap().unwrap();
+        let reply: Value = serde_json::from_slice(&reply[4..]).unwrap();
+        assert_eq!((began.elapsed(), &reply["code"]), (RECEIVE_TIMEOUT, &json!("request_timeout")));
+    }
 }
