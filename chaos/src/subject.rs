@@ -92,6 +92,13 @@ impl Subject {
         }
     }
 
+    /// Changes the network's faults. Only the plans for a cluster that the run started have any.
+    pub(crate) async fn impair(&self, change: impl FnOnce(&mut agora_net::faults::Faults)) {
+        if let Subject::Own(cluster) = self {
+            cluster.impair(change).await;
+        }
+    }
+
     /// Sends SIGKILL. Succeeds if the process has already exited.
     ///
     /// # Errors

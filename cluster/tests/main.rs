@@ -15,6 +15,7 @@ mod handshakes;
 mod health;
 mod identity;
 mod jwt;
+mod laboratory;
 mod launcher;
 mod ledger;
 mod logging;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use agora_customer::CustomerDb;
 use agora_group::{
-    Bounds, BroadcastSettings, GroupHandle, GroupStatus, LinkFaults, MachineKind, MemberOptions, PeerOptions,
-    Peers, Replication, Reporter, Running, Timing, spawn,
+    Bounds, BroadcastSettings, GroupHandle, GroupStatus, MachineKind, MemberOptions, PeerOptions, Peers,
+    Replication, Reporter, Running, Timing, spawn,
 };
 use agora_ledger::Ledger;
 use agora_machine::CLUSTER_VERSION;
@@ -68,7 +68,7 @@ pub(crate) fn replication(kind: Kind, config: &ClusterConfig) -> Replication {
     match kind {
         Kind::Customer => Replication::Broadcast(BroadcastSettings {
             moves: moves(config),
-            faults: faults(config),
+            faults: config.links,
             bounds: bounds(config),
         }),
         Kind::Product | Kind::Financial => Replication::Raft,
@@ -125,14 +125,5 @@ fn bounds(config: &ClusterConfig) -> Bounds {
         keep_log_slots: config.log.keep_slots,
         keep_log_bytes: config.log.keep_mebibytes << 20,
         ..Bounds::default()
-    }
-}
-
-fn faults(config: &ClusterConfig) -> LinkFaults {
-    LinkFaults {
-        loss: config.links.loss,
-        duplication: config.links.duplication,
-        delay_max: Duration::from_millis(config.links.delay_ms_max),
-        seed: config.links.seed,
     }
 }

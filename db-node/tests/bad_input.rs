@@ -278,7 +278,7 @@ async fn link(
 
 /// An oversized message ends a client's stream.
 async fn assert_rejects_oversized_call(address: SocketAddr) {
-    let call = database::Call { id: 1, body: Some(Body::Command(vec![0; 2 << 20].into())) };
+    let call = database::Call { routine: false, id: 1, body: Some(Body::Command(vec![0; 2 << 20].into())) };
     let mut client = DatabaseClient::new(channel(address).await);
     let mut replies = client.pipeline(tokio_stream::iter([call])).await.unwrap().into_inner();
     assert_eq!(replies.message().await.unwrap_err().code(), Code::OutOfRange);

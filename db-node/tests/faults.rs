@@ -66,7 +66,7 @@ async fn any_two_nodes_may_be_killed_at_once_and_then_all_five() {
 
 /// Counts the log lines for epochs started and joined because this member was silent.
 fn count_logged(nodes: &Nodes, silent: &str) -> [usize; 2] {
-    let reason = format!("reason=\"{silent} is silent\"");
+    let reason = format!("reason=\"{silent} stopped responding\"");
     let logs: String = nodes.customers().iter().map(|name| nodes.log(name)).collect();
     let lines: Vec<&str> = logs.lines().filter(|line| line.contains(&reason)).collect();
     let count_logged = |did: &str| lines.iter().filter(|line| line.contains(did)).count();

@@ -276,7 +276,7 @@ async fn write_once_each(node: &Endpoint, reported: &Mutex<Outcomes>) {
     let send = async {
         for id in 0.. {
             let body = Some(call::Body::Command(registration(1, &name(id)).encode_to_vec().into()));
-            calls.send(Call { id, body }).await.unwrap();
+            calls.send(Call { routine: false, id, body }).await.unwrap();
             sleep(Duration::from_millis(20)).await;
         }
     };

@@ -29,7 +29,7 @@ impl Stream {
 
     async fn command(&self, id: u64, bytes: impl Into<Vec<u8>>) {
         let body = Some(call::Body::Command(bytes.into().into()));
-        self.calls.send(Call { id, body }).await.unwrap();
+        self.calls.send(Call { routine: false, id, body }).await.unwrap();
     }
 
     async fn reply(&mut self) -> (u64, Result<String, Kind>) {
@@ -76,7 +76,7 @@ async fn failures_keep_their_kind() {
 async fn a_bad_call_fails_without_ending_the_stream() {
     let mut group = Scripted::start(100).await;
     let mut stream = Stream::open(&group).await;
-    stream.calls.send(Call { id: 1, body: None }).await.unwrap();
+    stream.calls.send(Call { routine: false, id: 1, body: None }).await.unwrap();
     assert_eq!(stream.reply().await, (1, Err(Kind::Malformed)));
     stream.command(2, vec![b'x'; COMMAND_BYTES + 1]).await;
     assert_eq!(stream.reply().await, (2, Err(Kind::Malformed)));
@@ -94,7 +94,7 @@ async fn an_unknown_call_gets_its_own_response_and_never_reaches_the_group() {
     // An empty message in field 999.
     let unknown = bytes::Bytes::from_static(b"\xba\x3e\x00");
     for body in [call::Body::Command(unknown.clone()), call::Body::Query(unknown)] {
-        stream.calls.send(Call { id: 1, body: Some(body) }).await.unwrap();
+        stream.calls.send(Call { routine: false, id: 1, body: Some(body) }).await.unwrap();
         let reply = stream.replies.message().await.unwrap().unwrap();
         assert_eq!(reply.body, Some(reply::Body::Response(agora_proto::unknown_call_response())));
     }

@@ -48,6 +48,7 @@ async fn until_product_is(nodes: &Nodes, standing: Standing) -> Description {
 async fn read(nodes: &Nodes, wanted: Wanted) -> Result<(), String> {
     let query = product::Query { body: Some(product::query::Body::GetTotals(product::GetTotals {})) };
     let mut request = Request::new(futures::stream::iter([Call {
+        routine: false,
         id: 1,
         body: Some(call::Body::Query(query.encode_to_vec().into())),
     }]));

@@ -70,7 +70,10 @@ async fn compare(app: &App, is_listing: bool, deadline: Instant) -> Result<(), P
 
 /// The currency of the shop's items, if it has any. A shop that lacks a currency adopts this frontend's.
 async fn stored(app: &App, is_listing: bool, deadline: Instant) -> Result<Option<String>, Failure> {
-    let (databases, code) = (app.databases.patient(), app.shop.currency.code().to_owned());
+    let (databases, code) = (
+        if is_listing { app.databases.patient() } else { app.databases.routine() },
+        app.shop.currency.code().to_owned(),
+    );
     let mut shop = match databases.query_product(deadline, query::Body::GetCurrency(GetCurrency {})).await {
         // An earlier cluster version stores none.
         Err(Failure::Refused(_)) => return Ok(None),

@@ -94,6 +94,12 @@ impl Databases {
         Databases { customer: self.customer.patient().pinned(), product: self.product.patient().pinned() }
     }
 
+    /// [`Self::patient`] for polls and probes.
+    pub fn routine(&self) -> Self {
+        let Databases { customer, product } = self.patient();
+        Databases { customer: customer.routine(), product: product.routine() }
+    }
+
     /// Fails if the product database is known not to be the shop's. A request that would write elsewhere first checks
     /// this, since it could then only report an unknown outcome.
     pub(crate) fn require_product(&self) -> Result<(), Problem> {

@@ -24,7 +24,7 @@ pub async fn withdraw(databases: &Databases, deadline: Instant, seller_id: u64) 
 pub async fn run(databases: Databases) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if let Err(error) = drain(&databases.patient()).await {
+        if let Err(error) = drain(&databases.routine()).await {
             tracing::debug!(%error, "can't withdraw the items of closed sellers");
         }
     }

@@ -87,3 +87,5 @@ pub const EVENT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The cluster version of the last release. Frontends send its commands, and so are ready only from it on.
 pub const RELEASED_CLUSTER_VERSION: u32 = 12;
+/// The most entries in one part of a node's log, as `inspect` reads it.
+pub const LOG_PART_ENTRIES: u32 = 50;

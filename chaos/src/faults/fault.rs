@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use agora_net::faults::LinkFaults;
 use agora_runtime::Role;
 use agora_workload::network::{Direction, Flow};
 use serde::Serialize;
@@ -65,6 +66,8 @@ pub(super) enum Means {
     Wipe,
     /// Through the link proxies.
     Links(Direction, Flow),
+    /// By the launcher's orders for the process's messages.
+    Messages(LinkFaults),
     /// By these contents of the process's sabotage file.
     Sabotage(&'static str),
 }
@@ -86,14 +89,16 @@ impl Fault {
             Fault::SlowDisk => Means::Sabotage("sync_ms=40"),
             // A customer node leaves the roster when a sync takes more than a second.
             Fault::StuckDisk => Means::Sabotage("sync_ms=1500"),
-            Fault::BadLinks => Means::Sabotage("loss_percent=20\nduplication_percent=20\ndelay_ms=40"),
+            Fault::BadLinks => {
+                Means::Messages(LinkFaults { loss: 0.2, duplication: 0.2, delay_ms_max: 40, seed: 0 })
+            }
             Fault::FullDisk => Means::Sabotage("full=yes"),
         }
     }
 
     /// Whether this is a process fault, rather than a network, disk or clock fault.
     pub(super) fn is_of_process(self) -> bool {
-        !matches!(self.means(), Means::Links(..) | Means::Sabotage(_))
+        !matches!(self.means(), Means::Links(..) | Means::Messages(_) | Means::Sabotage(_))
     }
 }
 

@@ -363,6 +363,9 @@ impl Injector {
             }
             // Applied through `cuts`.
             Means::Links(..) => {}
+            Means::Messages(bad) => {
+                self.cluster.impair(|all| _ = all.messages.insert(name.to_owned(), bad)).await
+            }
             Means::Sabotage(settings) => {
                 if fault == Fault::FullDisk {
                     self.may_exit.lock().insert(name.to_owned());
@@ -387,6 +390,7 @@ impl Injector {
             Means::Kill | Means::Terminate | Means::Wipe => self.restart(name).await?,
             Means::Pause => self.cluster.resume(name).await?,
             Means::Links(..) => {}
+            Means::Messages(_) => self.cluster.impair(|all| _ = all.messages.remove(name)).await,
             Means::Sabotage(_) => {
                 self.sabotage(name, "").await?;
                 if fault == Fault::FullDisk {

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use agora_runtime::{Links, Role};
+use agora_net::faults::LinkFaults;
+use agora_runtime::Role;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -91,7 +92,7 @@ pub struct Plan {
     /// Which faults the cluster supports.
     pub reach: Reach,
     /// Loss, duplication and delay between customer nodes during the whole run.
-    pub links: Links,
+    pub links: LinkFaults,
     /// Faults of this kind of plan that the build or the cluster does not support.
     pub impossible: BTreeSet<Fault>,
     /// The faults.
@@ -134,15 +135,15 @@ impl Plan {
             Kind::Mishaps => mishap_steps::steps(length, &mut rng),
             _ => random_steps(&choices, length, &mut rng),
         };
-        let links = if reach == Reach::Everything { links(kind, seed) } else { Links::default() };
+        let links = if reach == Reach::Everything { links(kind, seed) } else { LinkFaults::default() };
         Plan { kind, seed, length, reach, links, impossible, steps }
     }
 
     /// Describes the background link faults, if any.
     #[must_use]
     pub fn background(&self) -> Option<String> {
-        let Links { loss, duplication, delay_ms_max, .. } = self.links;
-        (self.links != Links::default()).then(|| {
+        let LinkFaults { loss, duplication, delay_ms_max, .. } = self.links;
+        (self.links != LinkFaults::default()).then(|| {
             format!(
                 "messages between customer nodes: {:.0} % dropped, {:.0} % duplicated, all delayed by up \
                  to {delay_ms_max} ms",
@@ -244,10 +245,12 @@ fn random_steps(choices: &[(Fault, Target)], length: Duration, rng: &mut StdRng)
     steps
 }
 
-fn links(kind: Kind, seed: u64) -> Links {
+fn links(kind: Kind, seed: u64) -> LinkFaults {
     match kind {
-        Kind::Partitions | Kind::Everything => Links { loss: 0.01, duplication: 0.02, delay_ms_max: 2, seed },
-        _ => Links::default(),
+        Kind::Partitions | Kind::Everything => {
+            LinkFaults { loss: 0.01, duplication: 0.02, delay_ms_max: 2, seed }
+        }
+        _ => LinkFaults::default(),
     }
 }
 
@@ -432,7 +435,7 @@ mod tests {
     fn an_hour_of_everything_has_every_fault() {
         let plan = Plan::draw(Kind::Everything, 1, 60 * MINUTE, CustomerNodes::Killed, Reach::Everything);
         let faults: BTreeSet<Fault> = plan.steps.iter().map(|step| step.fault).collect();
-        assert_eq!(faults.len(), if agora_sabotage::ARMED { 20 } else { 14 }, "{faults:?}");
+        assert_eq!(faults.len(), if agora_sabotage::ARMED { 20 } else { 15 }, "{faults:?}");
         assert!(plan.cuts_links());
     }
 
@@ -460,7 +463,7 @@ mod tests {
         let draw = |kind| Plan::draw(kind, 1, MINUTE, CustomerNodes::Killed, Reach::Processes);
         assert!(draw(Kind::Partitions).steps.is_empty() && draw(Kind::Clocks).steps.is_empty());
         let plan = draw(Kind::Everything);
-        assert!(plan.steps.len() > 20 && !plan.cuts_links() && plan.links == Links::default());
+        assert!(plan.steps.len() > 20 && !plan.cuts_links() && plan.links == LinkFaults::default());
         assert!(plan.steps.iter().all(|step| step.fault.is_of_process()));
     }
 }

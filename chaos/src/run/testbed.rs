@@ -84,7 +84,7 @@ impl Testbed {
         options.replicate_ledger();
         options.ready_within = options.ready_within.max(arguments.ready_within());
         options.shutdown = shutdown.clone();
-        options.config.links = plan.links.clone();
+        options.config.links = plan.links;
         // No other plan corrupts data, so a repair would only hide the bug that did.
         options.config.repair.automatic = arguments.plan == Kind::Mishaps;
         if arguments.plan == Kind::Mishaps {

@@ -1,5 +1,7 @@
 //! Derives the cluster's health, and remedies, from its status.
 
+use std::collections::BTreeSet;
+
 use agora_proto::alarm::Kind;
 use agora_proto::limits::RELEASED_CLUSTER_VERSION;
 use agora_runtime::Role;
@@ -52,6 +54,10 @@ impl Health {
         let remarks = [checkup.alarms(), removed, checkup.problems()].concat();
         found.extend(remarks.into_iter().map(|problem| (Level::Degraded, problem)));
         found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
+        // They come first, since they explain the rest.
+        let injected = BTreeSet::from_iter(status.processes.iter().flat_map(|it| &it.network_faults));
+        let level = found.first().map_or(Level::Degraded, |(level, _)| *level);
+        found.splice(..0, injected.into_iter().map(|fault| (level, format!("{fault}, until `agora heal`"))));
         let level = found.first().map_or(Level::Healthy, |(level, _)| *level);
         Health {
             level,

@@ -40,7 +40,7 @@ pub use health::{Health, Level, is_unsettled, lost_quorum, too_few_answer, waits
 pub use members::Members;
 pub use ports::{Endpoints, Ports};
 pub use prober::{Access, Checksums, Prober, describe as describe_status, reported_members};
-pub use status::{Alarm, ClusterStatus, Condition, ProcessStatus, group_remarks, tier_name};
+pub use status::{Alarm, ClusterStatus, Condition, ProcessStatus, count_names, group_remarks, tier_name};
 pub use survey::Survey;
 pub use takeover::Takeover;
 pub use terminal::{INTERRUPTED, divert_notes, interrupted, listen, time};

@@ -10,8 +10,11 @@ use agora_db_client::{Database, Options, STATUS_BYTES_MAX, Schema, ShopView};
 use agora_identity::Store;
 use agora_identity::wire::Wire;
 use agora_net::{Channel, Credentials, Dialer, HostPort, Proof, Secret, Validity};
+use agora_proto::admin::admin_client::AdminClient;
 use agora_proto::admin::diagnostics_client::DiagnosticsClient;
-use agora_proto::admin::{InspectRequest, Inspection, ProbeWriteReply, ProbeWriteRequest};
+use agora_proto::admin::{
+    InspectRequest, Inspection, LogEntry, ProbeWriteReply, ProbeWriteRequest, ReadLogRequest,
+};
 use agora_proto::alarm::alarms_client::AlarmsClient;
 use agora_proto::alarm::{ListReply, ListRequest};
 use agora_proto::database::change_seat_reply::Outcome;
@@ -42,6 +45,8 @@ const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(3600);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 /// For a new TLS handshake, or a write probe, which the node itself gives up after 3 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The names of the commands in 50 of the largest entries.
+const LOG_PART_BYTES_MAX: usize = 32 << 20;
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
 /// Before this cluster version, the customer group's members are those of the cluster file.
@@ -343,6 +348,19 @@ impl Prober {
     /// A node's latest epochs or terms, and its broken links. `None` if it is silent.
     pub async fn inspect(&self, role: Role, address: &HostPort) -> Option<Inspection> {
         inspect(self.channel(role, address).ok()?, PROBE_TIMEOUT).await
+    }
+
+    /// Up to `count` entries of a node's own log from this index on, or else its last ones.
+    pub async fn read_log(
+        &self,
+        role: Role,
+        address: &HostPort,
+        (from, count): (Option<u64>, u32),
+    ) -> Result<Vec<LogEntry>, String> {
+        let mut client =
+            AdminClient::new(self.channel(role, address)?).max_decoding_message_size(LOG_PART_BYTES_MAX);
+        let part = call(PROBE_TIMEOUT, client.read_log(ReadLogRequest { from, count })).await?;
+        part.map(|part| part.entries).map_err(|status| describe(&status))
     }
 
     /// Has a node replicate a no-op.

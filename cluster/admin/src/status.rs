@@ -245,6 +245,9 @@ pub struct ProcessStatus {
     /// Whether its probe timed out. Unlike a refused connection, that does not show that it is down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
+    /// The network faults that name it, in words. Only its launcher knows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub network_faults: Vec<String>,
     /// The id of the shop that it serves, if a checkup has found one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shop: Option<String>,
@@ -292,6 +295,7 @@ impl ProcessStatus {
             alarms: Vec::new(),
             stray: false,
             late: false,
+            network_faults: Vec::new(),
             shop: None,
         }
     }
@@ -416,4 +420,19 @@ pub fn tier_name(role: Role) -> String {
 
 pub(crate) fn names(processes: &[&ProcessStatus]) -> String {
     processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+/// The names of an entry's commands in one line, such as `Reserve ×2, ChangePrice`.
+pub fn count_names(commands: &[String]) -> String {
+    let mut counts: Vec<(&String, usize)> = Vec::new();
+    for name in commands {
+        match counts.iter_mut().find(|(other, _)| *other == name) {
+            Some((_, count)) => *count += 1,
+            None => counts.push((name, 1)),
+        }
+    }
+    let counted = counts
+        .into_iter()
+        .map(|(name, count)| if count > 1 { format!("{name} ×{count}") } else { name.clone() });
+    if commands.is_empty() { "(empty)".into() } else { Vec::from_iter(counted).join(", ") }
 }

@@ -1,14 +1,15 @@
 //! The actions that a page can request.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agora_admin::trace::Diagram;
-use agora_runtime::recorder::loss::PERCENT_MAX;
-use agora_workload::network::{Cut, Direction, Flow, Network};
+use agora_net::faults::{DELAY_MS_MAX, Faults, LinkFaults};
+use agora_runtime::Role;
 use agora_workload::shoppers::Shop;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::backend::{Finding, Launcher, Observer, Signal};
 use crate::board::Board;
@@ -18,6 +19,8 @@ use crate::scenario;
 use crate::scenes::{self, Scene, Stage};
 
 const IN_FLIGHT_MAX: usize = 32;
+/// With more, the group hardly commits.
+const LOSS_PERCENT_MAX: u32 = 50;
 const BUSY: &str = "a scenario, an audit or a recording is still running";
 
 #[derive(Debug, Deserialize)]
@@ -29,6 +32,9 @@ pub enum Action {
     Restart { process: String },
     Isolate { process: String },
     Reconnect { process: String },
+    Partition { processes: BTreeSet<String> },
+    Delay { processes: BTreeSet<String>, ms: u64 },
+    Heal,
     Wipe { process: String },
     Corrupt { process: String },
     Load { customers: u16 },
@@ -45,10 +51,8 @@ pub struct Picture {
 }
 
 pub struct Demo {
-    pub network: Network,
     pub load: Arc<Load>,
     pub shop: Shop,
-    pub loss_percent: watch::Sender<u32>,
 }
 
 pub struct Actions {
@@ -85,12 +89,17 @@ impl Actions {
             Action::Freeze { process } => self.launcher.signal(&process, Signal::Freeze).await,
             Action::Resume { process } => self.launcher.signal(&process, Signal::Resume).await,
             Action::Restart { process } => self.launcher.signal(&process, Signal::Restart).await,
-            Action::Isolate { process } => self.isolate(process),
-            Action::Reconnect { process } => self.reconnect(&process),
+            Action::Isolate { process } => self.partition([process].into()).await,
+            Action::Reconnect { process } => {
+                self.impair([&process], |faults| faults.reconnect(&process)).await
+            }
+            Action::Partition { processes } => self.partition(processes).await,
+            Action::Delay { processes, ms } => self.delay(processes, ms).await,
+            Action::Heal => self.impair([], |faults| *faults = Faults::default()).await,
             Action::Wipe { process } => self.wipe(&process).await,
             Action::Corrupt { process } => self.corrupt(&process).await,
             Action::Load { customers } => self.set_load(customers),
-            Action::Loss { percent } => self.set_loss(percent),
+            Action::Loss { percent } => self.set_loss(percent).await,
             Action::Scenario { number } => self.scenario(number).await,
             Action::Audit => self.measure("Audit".into(), self.launcher.audit()).await,
         }
@@ -100,34 +109,45 @@ impl Actions {
         self.demo.as_ref().context("only `agora demo --web` allows this")
     }
 
-    fn demo_with(&self, process: &str) -> Result<&Demo> {
-        ensure!(self.launcher.life(process).is_some(), "there is no process {process:?}");
-        self.demo()
-    }
-
-    fn isolate(&self, process: String) -> Result<()> {
-        let network = &self.demo_with(&process)?.network;
-        self.board.update(|view| {
-            if view.isolated.insert(process.clone()) {
-                network.inflict(isolation(&process));
-            }
-        });
+    /// Changes the network's faults, if these processes exist.
+    async fn impair(
+        &self,
+        names: impl IntoIterator<Item = &String>,
+        change: impl Fn(&mut Faults) + Sync,
+    ) -> Result<()> {
+        let config = self.observer.config();
+        if let Some(unknown) = names.into_iter().find(|name| config.processes().all(|it| it.1 != *name)) {
+            bail!("there is no process {unknown:?}");
+        }
+        self.launcher.impair(&change).await;
         Ok(())
     }
 
-    fn reconnect(&self, process: &str) -> Result<()> {
-        let network = &self.demo_with(process)?.network;
-        self.board.update(|view| {
-            view.isolated.remove(process);
-            network.heal(&isolation(process));
-        });
-        Ok(())
+    async fn partition(&self, names: BTreeSet<String>) -> Result<()> {
+        ensure!(!names.is_empty(), "choose a process first");
+        self.impair(&names, |faults| faults.partition(names.clone())).await
+    }
+
+    async fn delay(&self, names: BTreeSet<String>, ms: u64) -> Result<()> {
+        ensure!(!names.is_empty(), "choose a process first");
+        ensure!(ms <= DELAY_MS_MAX, "the limit is {DELAY_MS_MAX} ms");
+        self.impair(&names, |faults| names.iter().for_each(|name| faults.delay(name.clone(), ms))).await
+    }
+
+    async fn set_loss(&self, percent: u32) -> Result<()> {
+        ensure!(percent <= LOSS_PERCENT_MAX, "the limit is {LOSS_PERCENT_MAX} %");
+        let (config, lossy) =
+            (self.observer.config(), LinkFaults { loss: f64::from(percent) / 100.0, ..Default::default() });
+        let nodes = config.endpoints(Role::Customer).iter().filter(|_| percent > 0);
+        self.impair([], |faults| faults.messages = nodes.clone().map(|it| (it.name.clone(), lossy)).collect())
+            .await
     }
 
     fn check_disk_fault(&self, process: &str) -> Result<()> {
-        self.demo_with(process)?;
+        self.demo()?;
+        ensure!(self.launcher.life(process).is_some(), "there is no process {process:?}");
         // A node that was just cut off still claims to be ready, and would be counted for the majority.
-        ensure!(self.board.read(|view| view.isolated.is_empty()), "reconnect the isolated processes first");
+        ensure!(self.launcher.faults().sides.is_empty(), "reconnect the isolated processes first");
         Ok(())
     }
 
@@ -157,18 +177,6 @@ impl Actions {
         Ok(())
     }
 
-    fn set_loss(&self, percent: u32) -> Result<()> {
-        let demo = self.demo()?;
-        ensure!(percent <= PERCENT_MAX, "the limit is {PERCENT_MAX} %");
-        self.board.update(|view| {
-            demo.loss_percent.send_replace(percent);
-            view.loss_percent = percent;
-            let tone = if percent > 0 { Tone::Fault } else { Tone::Info };
-            view.log(tone, format!("The customer nodes now lose {percent} % of their messages."));
-        });
-        Ok(())
-    }
-
     pub async fn draw(&self, Picture { scene }: Picture) -> Result<Diagram> {
         let _guard = self.measuring.try_lock().ok().context(BUSY)?;
         let config = self.observer.config();
@@ -178,6 +186,10 @@ impl Actions {
         if let Some(awaited) = scenario::awaited(&topology) {
             bail!("a scene needs every process: waiting for {awaited}");
         }
+        ensure!(
+            self.launcher.faults() == Faults::default(),
+            "a scene needs a network without faults: heal it first"
+        );
         let _paused = load.turn.write().await;
         Stage { config: &config, launcher: &*self.launcher, observer: &*self.observer, shop }
             .play(scene)
@@ -209,8 +221,4 @@ impl Actions {
         });
         finding.map(drop)
     }
-}
-
-fn isolation(process: &str) -> Cut {
-    Cut::of(process, Direction::Both, Flow::Stalled)
 }

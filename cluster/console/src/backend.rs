@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use agora_admin::{Alarm, Prober};
 use agora_net::HostPort;
-use agora_proto::admin::Era;
+use agora_net::faults::Faults;
+use agora_proto::admin::{Era, LogEntry};
 use agora_proto::database::{RaftMember, StatusReply, StatusRequest};
 use agora_runtime::{ClusterConfig, Role};
 use async_trait::async_trait;
@@ -43,6 +44,8 @@ pub trait Observer: Send + Sync {
     async fn repairs(&self, _target: &Target) -> Option<u32> {
         None
     }
+    /// Up to `count` entries of a node's log, from this index on or else its last; `None` if it does not answer.
+    async fn log(&self, target: &Target, from: Option<u64>, count: u32) -> Option<Vec<LogEntry>>;
     /// A frontend's metrics, in Prometheus's text format.
     async fn metrics(&self, target: &Target) -> Option<String>;
 }
@@ -86,6 +89,10 @@ impl Observer for Probing {
         Some(self.prober.condition(target.role, &target.address).await?.recent_repairs)
     }
 
+    async fn log(&self, target: &Target, from: Option<u64>, count: u32) -> Option<Vec<LogEntry>> {
+        self.prober.read_log(target.role, &target.address, (from, count)).await.ok()
+    }
+
     async fn metrics(&self, target: &Target) -> Option<String> {
         self.prober.metrics(&self.config(), &target.name).await
     }
@@ -98,6 +105,10 @@ pub trait Launcher: Send + Sync {
     fn life(&self, name: &str) -> Option<Life>;
     /// Does not wait for the process to become ready.
     async fn signal(&self, name: &str, signal: Signal) -> anyhow::Result<()>;
+    /// The network's faults. Must be cheap too.
+    fn faults(&self) -> Faults;
+    /// Changes them, and waits until the processes obey.
+    async fn impair(&self, change: &(dyn for<'a> Fn(&'a mut Faults) + Sync));
     /// Restarts a database node without its data, and waits until it has rejoined.
     async fn wipe(&self, name: &str) -> anyhow::Result<()>;
     /// Kills a database node and flips a bit in its data. Refuses unless the rest of its group has a quorum.

@@ -1,8 +1,9 @@
 //! The state shared with pages. A page receives the whole history once, and then only additions.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::UNIX_EPOCH;
 
+use agora_net::faults::Faults;
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::{Notify, watch};
@@ -10,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use crate::backend::Finding;
 use crate::eras::Eras;
 use crate::events::Tone;
+use crate::logs::GroupLogs;
 use crate::slots::Slot;
 use crate::topology::Topology;
 
@@ -25,17 +27,18 @@ pub struct View {
     pub topology: Option<Topology>,
     pub slots: Vec<Slot>,
     pub eras: Eras,
+    pub logs: Vec<GroupLogs>,
     /// Why scenarios can't start yet.
     pub awaited: Option<String>,
     pub customers: Option<u16>,
     /// The share of their messages that the customer nodes lose on purpose.
     pub loss_percent: u32,
+    /// The network faults, in words.
+    pub faults: Vec<String>,
     /// The scenario or audit in flight.
     pub running: Option<String>,
     /// The last result of each scenario and of the audit.
     pub findings: BTreeMap<String, Finding>,
-    #[serde(skip)]
-    pub isolated: BTreeSet<String>,
     #[serde(skip)]
     events: History<Event>,
     #[serde(skip)]
@@ -71,6 +74,20 @@ impl View {
     pub fn frame(&self, cursor: &mut Cursor) -> String {
         let (events, points) = (self.events.since(&mut cursor.events), self.points.since(&mut cursor.points));
         json!({ "now": now_ms(), "view": self, "events": events, "points": points }).to_string()
+    }
+
+    /// Shows these network faults, and logs those that have begun or ended.
+    pub fn show_faults(&mut self, faults: &Faults) {
+        let now = Vec::from_iter(faults.describe().into_iter().map(|(_, words)| words));
+        let before = std::mem::replace(&mut self.faults, now.clone());
+        for ended in before.iter().filter(|it| !now.contains(it)) {
+            self.log(Tone::Good, format!("Over: {ended}."));
+        }
+        now.iter()
+            .filter(|it| !before.contains(it))
+            .for_each(|begun| self.log(Tone::Fault, format!("{begun}.")));
+        self.loss_percent =
+            faults.messages.values().map(|it| (it.loss * 100.0).round() as u32).max().unwrap_or(0);
     }
 
     pub fn log(&mut self, tone: Tone, text: String) {

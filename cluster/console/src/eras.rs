@@ -65,18 +65,16 @@ impl Era {
         self.number == record.number && self.leader == record.leader
     }
 
-    /// Adds what one node knows. Customer nodes report both a killed and a frozen peer as "silent". The manual
-    /// keeps that word for a frozen one, so the page gets words that are true of both.
+    /// Adds what one node knows.
     fn complete(&mut self, witness: &str, record: &admin::Era) {
         self.first_slot = self.first_slot.or(Some(record.first_slot).filter(|slot| *slot > 0));
         let reason = Some(&record.reason).filter(|reason| !reason.is_empty());
         if self.reason.is_none() || (witness == self.leader && reason.is_some()) {
             let describe = |absence: &admin::Absence| match absence.reason.as_str() {
                 "" => absence.member.clone(),
-                "silent" => format!("{} (no response)", absence.member),
                 cause => format!("{} ({cause})", absence.member),
             };
-            self.reason = reason.map(|reason| reason.replace(" is silent", " stopped responding"));
+            self.reason = reason.cloned();
             self.left_out = record.left_out.iter().map(describe).collect();
         }
     }
@@ -112,7 +110,5 @@ mod tests {
         for (name, reason, cause) in [("a", "x", "late"), ("b", "x", ""), ("a", "", "")] {
             assert_eq!(observe(name, reason, cause), ", because x. Left out: c (late).");
         }
-        let reworded = ", because c stopped responding. Left out: c (no response).";
-        assert_eq!(observe("a", "c is silent", "silent"), reworded);
     }
 }

@@ -129,7 +129,7 @@ impl Announcer {
             State::Damaged | State::Queued | State::Repairing => return None,
             State::Up => (Tone::Good, "is back"),
             State::Unreachable => (Tone::Fault, "does not respond"),
-            State::Isolated => (Tone::Fault, "is cut off from all other processes"),
+            State::Isolated => (Tone::Fault, "is cut off from the majority"),
             State::Frozen => (Tone::Fault, "is frozen"),
             State::Dead => (Tone::Fault, "is down"),
         };

@@ -1,6 +1,6 @@
 //! The live console: a web page on loopback that shows a cluster and, given its launcher, injects faults.
 //!
-//! `monitor` polls the processes, derives the `topology` and its `events`, and posts them on the `board`.
+//! `monitor` polls the processes, derives the `topology` and its `events`, reads the `logs`, and posts them on the `board`.
 //! `server` streams the board to pages and receives their `actions`, of which `scenes` record pictures. The crate learns of a
 //! cluster only through [`Probing`] and [`Launcher`].
 
@@ -11,6 +11,7 @@ mod board;
 mod eras;
 mod events;
 mod load;
+mod logs;
 mod metrics;
 mod monitor;
 mod probes;
@@ -24,7 +25,6 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use agora_workload::network::Network;
 use agora_workload::shoppers::Shop;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -36,14 +36,12 @@ pub use load::CUSTOMERS_MAX;
 pub enum Mode {
     /// Only watch.
     ReadOnly,
-    /// Signal processes and run the audit.
+    /// Signal processes, inject network faults and run the audit.
     Operate(Arc<dyn Launcher>),
-    /// On a disposable cluster: also isolate, wipe, corrupt, generate load and play scenarios.
+    /// On a disposable cluster: also wipe, corrupt, generate load and play scenarios.
     Demo {
         /// The parent of the processes.
         launcher: Arc<dyn Launcher>,
-        /// The proxies between them.
-        network: Network,
         /// The shop for simulated customers.
         shop: Shop,
         /// Their initial number, up to [`CUSTOMERS_MAX`].
@@ -72,13 +70,11 @@ impl Console {
         let (board, launcher, demo) = match mode {
             Mode::ReadOnly => (board("read-only"), None, None),
             Mode::Operate(launcher) => (board("operate"), Some(launcher), None),
-            Mode::Demo { launcher, network, shop, customers } => {
+            Mode::Demo { launcher, shop, customers } => {
                 let (board, load) = (board("demo"), Arc::new(load::Load::new(customers)));
                 board.update(|view| view.customers = Some(customers));
                 tasks.spawn(Arc::clone(&load).run(shop.clone(), Arc::clone(&board)));
-                let (loss_percent, wanted) = tokio::sync::watch::channel(0);
-                tasks.spawn(scenes::keep_loss(Arc::clone(&observer), wanted));
-                (board, Some(launcher), Some(actions::Demo { network, load, shop, loss_percent }))
+                (board, Some(launcher), Some(actions::Demo { load, shop }))
             }
         };
         if demo.is_none() {

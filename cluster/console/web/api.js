@@ -11,9 +11,12 @@
  *   alarms: string[], outages: {role: string, headline: string, remedy: string}[]}} Topology
  * @typedef {{slot: number, epoch: number, owner: string}} Slot
  * @typedef {{number: number, leader: string, reason: ?string, left_out: string[], first_slot: ?number}} Era
+ * @typedef {{term: number, committed: boolean, commands: string}} Cell
+ * @typedef {{role: "customer" | "product" | "financial",
+ *   nodes: [string, ?Partial<Record<string, Cell>>][]}} GroupLogs
  * @typedef {{cluster: string, mode: "read-only" | "operate" | "demo", topology: ?Topology, slots: Slot[],
  *   customers: ?number, loss_percent: number, running: ?string, awaited: ?string,
- *   eras: {epochs: Era[], terms: Era[]},
+ *   eras: {epochs: Era[], terms: Era[]}, logs: GroupLogs[], faults: string[],
  *   findings: Partial<Record<string, {passed: boolean, headline: string, detail: string}>>}} View
  * @typedef {{at: number, tone: "fault" | "alarm" | "good" | "info", text: string}} Entry
  * @typedef {{at: number, calls_per_s: number, errors: number, p50_ms: ?number, p99_ms: ?number}} Point

@@ -12,8 +12,8 @@ const ACTIONS = [
   { action: "freeze", label: "Freeze", help: "Stop it with its sockets open", fits: (it) => it.pid !== null },
   { action: "resume", label: "Resume", help: "Let it run again", fits: (it) => it.state === "frozen" },
   { action: "restart", label: "Restart", help: "Start it again with its data", fits: () => true },
-  { action: "isolate", label: "Isolate", help: "Cut its links", demo: true, fits: (it) => !it.isolated },
-  { action: "reconnect", label: "Reconnect", help: "Heal its links", demo: true, fits: (it) => it.isolated },
+  { action: "isolate", label: "Isolate", help: "Cut its links", fits: (it) => !it.isolated },
+  { action: "reconnect", label: "Reconnect", help: "Undo its partition", fits: (it) => it.isolated },
   {
     action: "wipe",
     label: "Wipe disk",
@@ -74,7 +74,7 @@ load.onchange = async () => {
  * @param {string} label
  * @param {object} action
  */
-async function act(label, action) {
+export async function act(label, action) {
   byId("toast").hidden = true;
   const failure = await send(action);
   if (failure === null) return;

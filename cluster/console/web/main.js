@@ -6,6 +6,8 @@ import { renderCharts } from "./charts.js";
 import { mayAct, renderControls, select } from "./controls.js";
 import { byId, clock, fill, html } from "./dom.js";
 import { renderEras } from "./eras.js";
+import { renderLogs } from "./logs.js";
+import { renderNetwork } from "./network.js";
 import { renderProcesses } from "./processes.js";
 import { renderRing } from "./ring.js";
 
@@ -29,6 +31,8 @@ function render(frame) {
   renderProcesses(view.topology, (name) => select(name, view));
   renderRing(view.topology, view.slots);
   renderEras(view);
+  renderLogs(view);
+  renderNetwork(view);
   renderControls(view);
   renderEvents(frame.events, last?.events.at(-1));
   last = frame;
@@ -61,7 +65,7 @@ function renderHeader(view, { processes, outages, alarms }) {
   const share = `${up.length} of ${processes.length} up`;
   const isSlow = (/** @type {Topology["processes"][number]} */ { state }) => state === "slow";
   if (outages.length) setHealth("unavailable", `✕ Unavailable · ${share}`);
-  else if (up.length < processes.length || alarms.length)
+  else if (up.length < processes.length || alarms.length || view.faults.length)
     setHealth("degraded", `▲ Degraded, but serving · ${share}`);
   // A launched process is slow only once it has failed a probe, as it does when its repair begins.
   else if (up.every(isSlow) || up.some((it) => isSlow(it) && it.pid))
@@ -90,9 +94,7 @@ function renderOutages(view, { processes, outages, alarms }) {
     byId("outages"),
     ...outages.map((it) => html("p", "banner", html("b", "", `✕ ${it.headline}`), it.remedy)),
     ...alarms.map((text) => html("p", "banner", `▲ ${text}`)),
-    ...(view.loss_percent
-      ? [html("p", "banner", `▲ The customer nodes lose ${view.loss_percent} % of their messages.`)]
-      : []),
+    ...view.faults.map((text) => html("p", "banner", `▲ ${text}.`)),
     ...wipeable.map(({ name }) => html("p", "banner", `In the demo, “Wipe disk” replaces ${name}.`)),
   );
   const roles = outages.map((outage) => outage.role);

@@ -52,7 +52,7 @@ function render() {
     button.hidden = !isDemo && "scene" in button.dataset;
     button.ariaDisabled = String(!mayAct || isRecording || Boolean(awaited && button.dataset.scene));
   }
-  byId("loss-label").hidden = !isDemo || !mayAct;
+  byId("loss-label").hidden = !mayAct;
   if (!isDragging) loss.valueAsNumber = view.loss_percent;
   fill(byId("percent"), loss.value);
   const ready = awaited ? `Waiting for ${awaited}` : "Each button records the real cluster";

@@ -56,6 +56,7 @@ pub(crate) struct Inner {
     /// Keeps a node from being started while its data directory is set aside.
     pub setting_aside: tokio::sync::Mutex<()>,
     pub prober: Prober,
+    pub faults: Mutex<agora_net::faults::Faults>,
     /// The move count and address of each customer node that its group reports as moved, possibly by another
     /// launcher.
     pub reported_moves: Mutex<BTreeMap<String, (u32, HostPort)>>,
@@ -302,6 +303,7 @@ impl Cluster {
         let at = last.map_or(processes.len(), |last| last + 1);
         processes.insert(at, Arc::clone(process));
         drop(processes);
+        self.send_orders(|_| ());
         self.inner.changes.send_replace(());
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agora_admin::ClusterError;
 use agora_console::{Finding, Launcher, Life, Signal};
+use agora_net::faults::Faults;
 use agora_runtime::LIFELINE_VARIABLE;
 use anyhow::{Context, bail, ensure};
 use async_trait::async_trait;
@@ -53,6 +54,14 @@ impl Launcher for Cluster {
             Signal::Restart => self.restart(name).await,
         }?;
         Ok(())
+    }
+
+    fn faults(&self) -> Faults {
+        Cluster::faults(self)
+    }
+
+    async fn impair(&self, change: &(dyn for<'a> Fn(&'a mut Faults) + Sync)) {
+        Cluster::impair(self, change).await;
     }
 
     async fn wipe(&self, name: &str) -> anyhow::Result<()> {

@@ -206,6 +206,7 @@ impl StartOptions {
             changing: tokio::sync::Mutex::default(),
             setting_aside: tokio::sync::Mutex::default(),
             prober,
+            faults: Mutex::default(),
             reported_moves: Mutex::default(),
             closed,
             stop: self.shutdown.stop.clone(),
@@ -243,7 +244,8 @@ impl Cluster {
         let local = self.local();
         let dead: Vec<bool> = local.iter().map(|process| process.life().is_down()).collect();
         let graceful = async {
-            // Requests in flight may be waiting for a frozen process.
+            // Requests in flight may be waiting for a process that is cut off or frozen.
+            self.send_orders(|faults| *faults = Default::default());
             let paused = local.iter().filter(|process| process.is_frozen());
             join_all(paused.map(|process| process.resume())).await;
             for roles in STAGES {

@@ -6,14 +6,14 @@
 use std::fs::{File, OpenOptions};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
 use agora_admin::{Alias, ClusterError};
 use agora_net::HostPort;
-use agora_runtime::{LIFELINE_VARIABLE, Role, allocator_setting};
+use agora_runtime::{Role, allocator_setting};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
@@ -22,8 +22,10 @@ use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::cores::Cores;
+use crate::lifeline::Lifeline;
 use crate::logs;
 
 /// Time limit for SIGSTOP to take effect on a loaded machine.
@@ -135,6 +137,7 @@ pub(crate) enum Place {
 #[derive(Debug)]
 pub(crate) struct Process {
     pub spec: Spec,
+    pub lifeline: Lifeline,
     life: watch::Sender<Life>,
     /// The channel to the latest run's task. Locked during a start, to prevent a second one.
     requests: tokio::sync::Mutex<Option<mpsc::Sender<SignalRequest>>>,
@@ -163,6 +166,7 @@ impl Process {
         let (requests, log_start) = (tokio::sync::Mutex::new(None), AtomicU64::new(0));
         Process {
             spec,
+            lifeline: Lifeline::default(),
             life,
             requests,
             log_start,
@@ -198,13 +202,13 @@ impl Process {
         }
         self.log_start.store(logs::length(&self.spec.log), Ordering::Relaxed);
         let failed = |error| ClusterError::Spawn { name: self.spec.name.clone(), error };
-        let child = spawn(&self.spec).map_err(failed)?;
+        let (child, relay) = spawn(&self.spec, &self.lifeline).map_err(failed)?;
         let pid = child.id().ok_or_else(|| failed(io::Error::other("it has no process id")))?;
         let (sender, receiver) = mpsc::channel(16);
         self.life.send_replace(Life::Up { pid });
         *self.stopped_as.lock() = None;
         self.held_down.store(false, Ordering::Relaxed);
-        tokio::spawn(own_child(child, pid, receiver, self.life.clone()));
+        tokio::spawn(own_child(child, relay, pid, receiver, self.life.clone()));
         *requests = Some(sender);
         Ok(())
     }
@@ -300,7 +304,7 @@ pub fn program_of(role: Role) -> (&'static str, &'static [&'static str]) {
     }
 }
 
-fn spawn(spec: &Spec) -> io::Result<Child> {
+fn spawn(spec: &Spec, lifeline: &Lifeline) -> io::Result<(Child, AbortOnDropHandle<()>)> {
     let log = open_log(&spec.log)?;
     let (called, arguments) = program_of(spec.role);
     let config = spec.join_config.as_ref().filter(|first| first.exists()).unwrap_or(&spec.config);
@@ -312,8 +316,6 @@ fn spawn(spec: &Spec) -> io::Result<Child> {
         .arg(&spec.name)
         .arg("--config")
         .arg(config)
-        .env(LIFELINE_VARIABLE, "1")
-        .stdin(Stdio::piped())
         .stdout(log.try_clone()?)
         .stderr(log)
         // In its own process group, it misses the terminal's Ctrl-C, so the launcher can order the shutdown.
@@ -321,10 +323,12 @@ fn spawn(spec: &Spec) -> io::Result<Child> {
         .process_group(0)
         .kill_on_drop(true);
     command.envs(allocator_setting(spec.role));
-    match &spec.cores {
+    let relay = AbortOnDropHandle::new(tokio::spawn(lifeline.attach(&mut command)?));
+    let child = match &spec.cores {
         Some(cores) => cores.meanwhile(|| command.spawn()),
         None => command.spawn(),
-    }
+    };
+    Ok((child?, relay))
 }
 
 fn open_log(path: &Path) -> io::Result<File> {
@@ -334,12 +338,11 @@ fn open_log(path: &Path) -> io::Result<File> {
 /// Owns the child and forwards signals to it. Publishes the exit before closing `requests`.
 async fn own_child(
     mut child: Child,
+    lifeline: AbortOnDropHandle<()>,
     pid: u32,
     mut requests: mpsc::Receiver<SignalRequest>,
     life: watch::Sender<Life>,
 ) {
-    // `wait` would close stdin, which the child takes for the launcher's death.
-    let lifeline = child.stdin.take();
     let mut wanted = Wanted::No;
     let status = loop {
         tokio::select! {

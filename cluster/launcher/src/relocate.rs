@@ -198,6 +198,7 @@ impl Cluster {
             *process = Arc::clone(new);
         }
         drop(processes);
+        self.send_orders(|_| ());
         self.inner.changes.send_replace(());
     }
 

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use agora_admin::{Endpoints, out};
 use agora_console::{CUSTOMERS_MAX, Mode};
 use agora_launcher::{Cluster, StartOptions, serve_control};
-use agora_workload::network::Network;
 use agora_workload::shoppers::{Profile, Shop};
-use agora_workload::{Callers, Proxies};
 use anyhow::Context;
 use clap::Args;
 use tokio_util::sync::CancellationToken;
@@ -35,29 +33,19 @@ pub async fn run(args: &WebArgs, mut options: StartOptions) -> anyhow::Result<()
     let stop = options.shutdown.stop.clone();
     options.replicate_ledger();
     open_shop(&mut options.config);
-    let proxies = Proxies::start(&options.config, Callers::Processes).await;
-    let Proxies { network, views, .. } = proxies.context("can't start the link proxies")?;
-    options.views = views;
     let cluster = options.start().await?;
-    let served = stop.run_until_cancelled(serve(args, &cluster, network.clone(), &stop)).await;
-    // A graceful shutdown would wait for isolated processes.
-    network.heal_all();
+    let served = stop.run_until_cancelled(serve(args, &cluster, &stop)).await;
     cluster.stop().await;
     served.unwrap_or(Ok(()))
 }
 
-async fn serve(
-    args: &WebArgs,
-    cluster: &Cluster,
-    network: Network,
-    stop: &CancellationToken,
-) -> anyhow::Result<()> {
+async fn serve(args: &WebArgs, cluster: &Cluster, stop: &CancellationToken) -> anyhow::Result<()> {
     let _control = serve_control(cluster.clone(), stop.clone())?;
     let Endpoints { buyer, seller, .. } = cluster.endpoints();
     let [buy, sell] = [&buyer, &seller].map(|urls| urls.first().cloned().unwrap_or_default());
     let shop = Shop::open(seller, buyer, Profile::Demo).await.context("can't stock the shop")?;
     furnish(&cluster.config(), &shop).await.context("can't describe the goods")?;
-    let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), network, shop, customers: args.customers };
+    let mode = Mode::Demo { launcher: Arc::new(cluster.clone()), shop, customers: args.customers };
     let console = serve_console(cluster.clone(), args.console_port, mode).await?;
     out::line(&format!("{} processes are ready, and the shop is stocked.\n", cluster.names().len()));
     let data = cluster.config().data.display().to_string();

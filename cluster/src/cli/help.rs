@@ -4,8 +4,8 @@ use clap::Command;
 
 /// A program leaves out the commands that it lacks.
 const GROUPS: [(&str, &str); 4] = [
-    ("Run", "demo up status logs console trace stop init serve bench completions"),
-    ("Break", "kill pause resume restart chaos"),
+    ("Run", "demo up status logs console trace inspect stop init serve bench completions"),
+    ("Break", "kill pause resume restart partition delay heal chaos"),
     ("Operate", "health backup restore recover audit add-node remove-node replace-node cert rotate-jwt-key"),
     ("Shop", "buyer seller order account refund export reset-password disable-account enable-account"),
 ];

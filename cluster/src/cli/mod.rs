@@ -10,6 +10,7 @@ mod demo;
 mod demo_web;
 mod help;
 mod init;
+mod inspect;
 mod logs;
 mod progress;
 mod recover;
@@ -31,6 +32,8 @@ use std::process::ExitCode;
 use agora_admin::{INTERRUPTED, divert_notes, out};
 use agora_launcher::Request;
 use agora_net::HostPort;
+use agora_net::faults::DELAY_MS_MAX;
+use agora_proto::TimeUnit;
 use agora_runtime::{Role, flush_log, log_to, queued_stderr};
 use anyhow::Context;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -73,6 +76,8 @@ enum Command {
     Console(console::ConsoleArgs),
     /// Record the messages, fsyncs and commits of a running cluster, as text, JSON or a picture.
     Trace(trace::TraceArgs),
+    /// Print the end of a node's replicated log: each entry's index, term or epoch, and the names of its commands.
+    Inspect(inspect::InspectArgs),
     /// Print the logs of a launcher's processes.
     Logs(logs::LogsArgs),
     /// Crash a process (SIGKILL).
@@ -84,6 +89,14 @@ enum Command {
     /// Restart a running or stopped process. Waits until it is ready, unless it is a database node whose
     /// group has no majority running, or that raises an alarm.
     Restart(StoppedArgs),
+    /// Cut processes off: they reach each other, and no other process of the cluster.
+    ///
+    /// Clients and operator commands still reach all. Each use makes one more side, until `heal`.
+    Partition(PartitionArgs),
+    /// Delay what a process sends to the other processes, until `heal`.
+    Delay(DelayArgs),
+    /// End all partitions and delays, and the console's message loss.
+    Heal(DataArgs),
     /// Replace a database node with an empty one, in place or at another address.
     ///
     /// Waits until the node has joined its group as a new member. The old data directory is renamed and kept.
@@ -176,6 +189,26 @@ struct NameArgs {
     /// A process, like `product-2` or `buyer-1`, or its current role: `product-leader`, `product-follower`,
     /// `customer-sequencer`.
     name: String,
+    #[command(flatten)]
+    data: DataArgs,
+}
+
+#[derive(Debug, Args)]
+struct PartitionArgs {
+    /// Processes or their current roles, as for `kill`.
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
+    #[command(flatten)]
+    data: DataArgs,
+}
+
+#[derive(Debug, Args)]
+struct DelayArgs {
+    /// A process or its current role, as for `kill`.
+    name: String,
+    /// Like 200ms or 2s, up to a minute; 0 ends this delay.
+    #[arg(value_name = "TIME", value_parser = |text: &str| TimeUnit::Milliseconds.count(text, 0..=DELAY_MS_MAX as u32))]
+    ms: u32,
     #[command(flatten)]
     data: DataArgs,
 }
@@ -317,6 +350,14 @@ async fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Restart(StoppedArgs { name, data }) => {
             send(&data, Request::Restart { name }, "restarted").await
         }
+        Command::Partition(PartitionArgs { names, data }) => {
+            send(&data, Request::Partition { names }, "").await
+        }
+        Command::Delay(DelayArgs { name, ms, data }) => {
+            send(&data, Request::Delay { name, ms: ms.into() }, "").await
+        }
+        Command::Heal(data) => send(&data, Request::Heal, "").await,
+        Command::Inspect(args) => inspect::inspect(args).await,
         Command::ReplaceNode(ReplaceNodeArgs { name, address, data }) => {
             if let Some(mut members) = data.without_launcher().await? {
                 return members.replace(&name, address).await.map(|()| ExitCode::SUCCESS);

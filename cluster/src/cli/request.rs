@@ -1,4 +1,4 @@
-//! Commands that are one request to the launcher: `kill`, `pause`, `resume`, `restart` and membership
+//! Commands that are one request to the launcher: `kill`, `pause`, `resume`, `restart`, network faults and membership
 //! changes.
 
 use std::collections::BTreeMap;

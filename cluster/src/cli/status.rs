@@ -10,7 +10,7 @@ use agora_admin::{
     Checksums, Checkup, ClusterStatus, Health, Level, Prober, ProcessStatus, Verdict, compare, discover,
     is_unsettled, out,
 };
-use agora_launcher::fetch_status;
+use agora_launcher::{Request, Response, call, fetch_status};
 use agora_runtime::{ClusterConfig, Role};
 use clap::Args;
 use futures::future::join_all;
@@ -32,6 +32,7 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(5);
 const SETTLE_INTERVAL: Duration = Duration::from_millis(250);
 /// A node that rejoins should not fail `health`, so a bad result is confirmed after this long.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+const FAULTS_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
@@ -184,10 +185,19 @@ async fn examine_settled(source: &Source) -> anyhow::Result<(ClusterStatus, Chec
 }
 
 pub(super) async fn fetch(source: &Source, checksums: Checksums) -> anyhow::Result<ClusterStatus> {
-    Ok(match source {
+    let mut status = match source {
         Source::Launcher(data) => fetch_status(data, checksums).await?,
         Source::Processes(file) => discover((**file).clone(), checksums).await?,
-    })
+    };
+    // A cluster file needs no launcher, and its data directory may have another cluster's.
+    let asked = tokio::time::timeout(FAULTS_TIMEOUT, call(&status.data, &Request::Faults)).await;
+    if let Ok(Ok(Response::Faults(faults))) = asked {
+        for process in &mut status.processes {
+            let own = faults.iter().filter(|(address, _)| *address == process.address);
+            process.network_faults = own.map(|(_, words)| words.clone()).collect();
+        }
+    }
+    Ok(status)
 }
 
 /// Polls until the nodes of each database report checksums at a common position. Adds to `failed` those that
@@ -402,11 +412,11 @@ mod tests {
             node
         };
         let (one, mut two, mut three) = (node("customer-1"), node("customer-2"), node("customer-3"));
-        two.epoch_reason = Some("customer-3 is silent".into());
+        two.epoch_reason = Some("customer-3 stopped responding".into());
         (three.epoch, three.outside_because) = (Some(6), Some("it catches up".into()));
         let status =
             ClusterStatus { cluster: "x".into(), data: "d".into(), processes: vec![one, two, three] };
-        let output = "customer group: epoch 7, started by customer-2, because customer-3 is silent; roster: customer-1, customer-2";
+        let output = "customer group: epoch 7, started by customer-2, because customer-3 stopped responding; roster: customer-1, customer-2";
         assert_eq!(groups(&status, &Checkup::default()), [output]);
         assert!(table(&status, &Checkup::default()).contains("not in roster: it catches up"));
     }

@@ -64,6 +64,9 @@ test("watching and actions need the token, the console's Host and its Origin, an
     [409, { action: "load", customers: 65 }],
     [409, { action: "scenario", number: 6 }],
     [409, { action: "isolate", process: "nobody" }],
+    [409, { action: "partition", processes: [] }],
+    [409, { action: "partition", processes: ["buyer-1", "nobody"] }],
+    [409, { action: "delay", processes: ["buyer-1"], ms: 60_001 }],
     [409, { action: "wipe", process: "seller-1" }],
     [409, { action: "corrupt", process: "seller-1" }],
     [409, { action: "corrupt", process: "../product-1" }],
@@ -312,6 +315,27 @@ test("the console of `up` signals processes, but never wipes or adds data", asyn
   assert.equal(await post(url, { action: "load", customers: 1 }), 409);
   const page = await openPage(t, browser, url);
   await sees(page, 'h2 a[href="manual/console#audit"]');
+
+  await t.test("a partition makes the logs differ, until it is healed", async () => {
+    const leader = await page.getAttribute("#product .leader", "data-name");
+    const press = (name) => page.getByRole("button", { name, exact: true }).click();
+    const lastTerm = (name) =>
+      page.locator("#product-log tr", { hasText: name }).locator("td span").last().textContent();
+    const other = leader === "product-1" ? "product-2" : "product-1";
+    for (const name of [leader, "seller-1"]) await page.getByLabel(name, { exact: true }).check();
+    await press("Partition");
+    await sees(page, "#outages", `${leader}, seller-1: cut off`);
+    await sees(page, tile("seller-1"), "isolated");
+    await eventually(async () => Number(await lastTerm(other)) > Number(await lastTerm(leader)));
+    await page.getByLabel("buyer-1", { exact: true }).check();
+    await press("Delay");
+    await sees(page, "#events", "buyer-1: sending 200 ms late");
+    if (process.env.SCREENSHOTS)
+      await page.screenshot({ path: join(process.env.SCREENSHOTS, "logs.png"), fullPage: true });
+    await press("Heal");
+    await eventually(async () => (await lastTerm(other)) === (await lastTerm(leader)));
+    await healthy(page);
+  });
 
   await t.test("the ledger's leader is marked until the quorum is lost", async () => {
     await act(page, "financial", "Kill");

@@ -34,6 +34,7 @@ async function play(page, label) {
     const response = await answered;
     await page.locator("#status", { hasNotText: "Recording" }).waitFor();
     if (!response.ok()) assert.match(await response.text(), /waiting for|try again/);
+    if (!response.ok()) console.log(`${label}: ${await response.text()}`);
     return response.ok();
   });
   for (const colorScheme of process.env.SCREENSHOTS ? ["dark", "light"] : []) {
@@ -55,11 +56,9 @@ function assertInOrder(lines, ...patterns) {
   }
 }
 
-test("each scene shows its story", async (t) => {
-  const page = await openPage(t, browser, url, { viewport });
-
-  await t.test("a purchase, with the chain that the buyer waited for", async () => {
-    await play(page, "One purchase");
+/** Each scene's claim, checked on its picture. With ROUNDS set, each is played that often. */
+const SCENES = {
+  async "One purchase"(page) {
     const saga = [
       /: (Begin|Checkout)/,
       /: Reserve/,
@@ -67,13 +66,73 @@ test("each scene shows its story", async (t) => {
       /: CommitReservation/,
       /: Complete/,
     ];
-    const steps = saga.flatMap((call) => [call, /: Commit /, /: Response/]);
+    const steps = saga.flatMap((call) => [call, /: Fsync/, /: Commit /, /: Response/]);
     assertInOrder(await tips(page, ".waited"), /client → buyer-.: POST/, ...steps, /→ client: .* 201/);
-    assert((await tips(page, ".fsync.waited")).length > 0);
     assert(
       await page.evaluate(() => document.querySelector("svg").getBoundingClientRect().right <= innerWidth),
     );
-  });
+  },
+  async "A Raft election"(page, lines) {
+    assertInOrder(lines.slice(0, 1), /: Down/);
+    assertInOrder(lines, /: PreVote /, /: Vote /, /: VoteReply: granted/, /: Append entr/, /: Commit entry/);
+    const [, leader, term] = lines.at(-1).match(/(\S+): Commit entry \d+ of term (\d+)/);
+    assertInOrder(lines, new RegExp(`${leader} → .*: Vote for term ${term},`));
+    assert((await tips(page, ".lost")).length > 0);
+  },
+  "An epoch change"(_, lines) {
+    assertInOrder(lines, /: Down/, /: AskChange/, /: Prepare/, /: Promise/, /: StartEpoch/, /: Commit slot/);
+    assertInOrder(
+      lines,
+      new RegExp(`: StartEpoch ${lines.at(-1).match(/Commit slot \d+ of epoch (\S+):/)[1]} `),
+    );
+    assert.doesNotMatch(lines.join("\n"), /is silent/);
+  },
+  async "A lost message"(page, lines) {
+    const lost = (kind) => lines.map((it) => it.match(`→ (\\S+): ${kind} .*simulated loss`)).find(Boolean);
+    const [[, owner, request], [, victim, slot]] = [
+      lost("Request \\S+#(\\d+)"),
+      lost("Sequence slot (\\d+)"),
+    ];
+    const [heartbeat, revealer, ...others] = await tips(page, ".waited");
+    assert.match(heartbeat, new RegExp(`→ ${owner}: Heartbeat .*last request #${request}\\b`));
+    const shown = revealer.match(`→ ${victim}: .*?(?:Sequence slot|acknowledges) (\\d+)`)[1];
+    assert(Number(shown) >= Number(slot) && others.length === 0, revealer);
+    const after = (line, ...texts) =>
+      assertInOrder(lines.slice(lines.indexOf(line)), ...texts.map((it) => new RegExp(it)));
+    after(heartbeat, `${owner} → .*: AskRequests ${request}–`, `→ ${owner}: Request`);
+    after(revealer, `${victim} → .*: AskEntries slots ${slot}–`, `→ ${victim}: Entries`);
+    assert(lines.at(-1).includes(`${victim}: Commit slot ${slot} `), lines.join("\n"));
+    assert.match(await page.getAttribute(".step.lost", "data-why"), /never arrived/);
+  },
+  async "Split brain"(page, lines) {
+    const title = await page.textContent("#picture .title");
+    const [, leader, index, old, next] = title.match(/(\S+) stored entry (\d+) in term (\d+).* Term (\d+)/);
+    const story = [
+      ": Impaired",
+      `seller-1 → ${leader}: ChangePrice`,
+      `${leader}: Fsync of 1 log entry`,
+      "seller-1 → client: .* 50[34]",
+      "seller-2 → client: .* 200",
+      ": Healed",
+      `${leader}: Fsync of a truncation`,
+      `${leader}: Commit entry ${index} of term ${next}$`,
+    ];
+    assertInOrder(lines, ...story.map((it) => new RegExp(it)));
+    assert(Number(next) > Number(old) && !lines.some((it) => it.endsWith(`entry ${index} of term ${old}`)));
+  },
+};
+
+test("each scene shows its story", async (t) => {
+  const page = await openPage(t, browser, url, { viewport });
+
+  for (const [label, check] of Object.entries(SCENES).reverse()) {
+    for (let round = 0; round < Number(process.env.ROUNDS ?? 1); round++) {
+      await t.test(label, async () => {
+        await check(page, await play(page, label));
+        assert.doesNotMatch(await page.textContent("#picture"), /\bm\d\b|…/);
+      });
+    }
+  }
 
   await t.test("the keys step through it, and each step says why", async () => {
     const position = async (key) => {
@@ -87,27 +146,6 @@ test("each scene shows its story", async (t) => {
     assert.equal(await page.getAttribute("#why a", "href"), "manual/api#rest");
     assert.equal(await page.locator('.step[data-why=""]').count(), 0);
     assert.equal(await position("Escape"), `${count} steps`);
-  });
-
-  await t.test("an election", async () => {
-    const lines = await play(page, "A Raft election");
-    assertInOrder(lines.slice(0, 1), /: Down/);
-    assertInOrder(lines, /: PreVote /, /: Vote /, /: VoteReply: granted/, /: Append entr/, /: Commit entry/);
-    assert((await tips(page, ".lost")).length > 0);
-  });
-
-  await t.test("an epoch change", async () => {
-    const lines = await play(page, "An epoch change");
-    assertInOrder(lines, /: Down/, /: AskChange/, /: Prepare/, /: Promise/, /: StartEpoch/, /: Commit slot/);
-  });
-
-  await t.test("a lost message", async () => {
-    const lines = await play(page, "A lost message");
-    assertInOrder(lines, /: Sequence.*lost: simulated loss/, /: AskEntries/, /: Entries/, /: Commit slot/);
-    const victim = lines.find((line) => line.includes("simulated loss")).match(/→ (\S+):/)[1];
-    assert(lines.at(-1).includes(`${victim}: Commit slot`), lines.join("\n"));
-    assert.match(await page.getAttribute(".step.lost", "data-why"), /never arrived/);
-    assert.doesNotMatch(await page.textContent("#picture"), /\bm\d\b|…/);
   });
 
   await t.test("the slider loses messages until it is set back", async () => {
@@ -127,6 +165,9 @@ test("recording needs the token, and the loss has a limit", async () => {
   };
   assert.equal(await post("api/pictures", {}, "wrong"), 401);
   assert.equal(await post("api/pictures", { scene: "other" }), 422);
+  assert.equal(await post("api/actions", { action: "delay", processes: ["buyer-1"], ms: 1 }), 204);
+  assert.equal(await post("api/pictures", { scene: "split" }), 409);
+  assert.equal(await post("api/actions", { action: "heal" }), 204);
   assert.equal(await post("api/actions", { action: "loss", percent: 51 }), 409);
 });
 

@@ -11,11 +11,13 @@ use agora_clients::model::NewAccount;
 use agora_clients::{BuyerClient, Cents, Client, SellerClient};
 use agora_frontends::payment::{Card, Payment, PaymentClient};
 use agora_net::{CertRole, Channel, Credentials, Dialer, PemFiles};
+use agora_proto::admin::ReadLogRequest;
+use agora_proto::admin::admin_client::AdminClient;
 use agora_proto::common;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::database::{Call, call};
 use agora_proto::trace::recorder_client::RecorderClient;
-use agora_proto::trace::{FollowRequest, LoseRequest};
+use agora_proto::trace::{FollowRequest, MetricsRequest};
 use agora_proto::v1::customer;
 use agora_runtime::{ClusterConfig, Endpoint, FreePorts, Tls};
 use prost::Message;
@@ -128,7 +130,8 @@ impl Site {
             body: Some(customer::command::Body::CreateAccount(account)),
             ..customer::Command::default()
         };
-        let call = Call { id: 1, body: Some(call::Body::Command(command.encode_to_vec().into())) };
+        let call =
+            Call { routine: false, id: 1, body: Some(call::Body::Command(command.encode_to_vec().into())) };
         let mut client = DatabaseClient::new(self.connect(holder, &self.file.customer[0]).await?);
         client.pipeline(futures::stream::iter([call])).await?.into_inner().message().await?;
         Ok(())
@@ -536,13 +539,20 @@ fn emptied_stores_are_refused_and_recovered_without_a_launcher() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_operator_traces_a_process_or_makes_it_lose_messages() {
+async fn only_the_operator_traces_a_process_or_reads_its_log() {
     let site = Site::new(1);
     let _launcher = Launcher::up(&site.path("small.toml"));
     let tracer = Tracing::start(site.home.path(), "--config small.toml");
     let _: BuyerClient = site.sign_up(&site.file.buyer[0], Some(&site.path("tls/ca.pem"))).await.unwrap();
     let (trace, notes) = tracer.finish();
     assert!(trace.contains("buyer-1 → customer-1: CreateAccount") && notes.is_empty(), "{trace}{notes}");
+    assert!(site.run("inspect customer-1 --config small.toml").contains("CreateAccount"));
+    let mut node = AdminClient::new(site.connect("tls/buyer-1", &site.file.customer[0]).await.unwrap());
+    assert_refused(node.read_log(ReadLogRequest::default()).await, "has the role frontend");
+    site.run("partition buyer-1 --config small.toml");
+    site.until_health("--config small.toml", 2, "buyer-1: cut off");
+    site.run("heal --config small.toml");
+    site.until_healthy();
 
     site.run("cert admin --role admin --tls foreign");
     for (address, role) in [
@@ -557,6 +567,6 @@ async fn only_the_operator_traces_a_process_or_makes_it_lose_messages() {
         assert_refused(connect("foreign/admin").await, "UnknownCA");
         let mut client = connect("tls/buyer-1").await.unwrap();
         assert_refused(client.follow(FollowRequest::default()).await, "has the role frontend");
-        assert_refused(client.lose(LoseRequest::default()).await, "has the role frontend");
+        assert_refused(client.metrics(MetricsRequest::default()).await, "has the role frontend");
     }
 }

@@ -15,7 +15,7 @@ pub use network::start::{Callers, Proxies};
 pub use plotters::style::{Color, RGBColor};
 pub use report::document::{Block, Table, to_html, to_markdown, to_text};
 pub use report::panels::{Axis, Mark, Panel, draw};
-pub use shoppers::checkout::Checkout;
+pub use shoppers::checkout::{Checkout, Repricer};
 pub use shoppers::shop::{sign_up, stock, unique_name};
 
 /// Whether this build is fit for measurements. The builds of the demo and of the tests are not.

@@ -43,7 +43,7 @@ pub fn reason(reason: &Reason) -> String {
             format!("{member} restarted in incarnation {}", incarnation.0)
         }
         Reason::DiskLost { member } => format!("{member} has lost its disk"),
-        Reason::Silent { member } => format!("{member} is silent"),
+        Reason::Silent { member } => format!("{member} stopped responding"),
         Reason::HoldsUpSlot { member, slot } => format!("{member} stalls slot {slot}"),
         Reason::Slow { member } => format!("{member} is slow"),
         Reason::Unhealthy { member } => format!("{member} is not healthy"),

@@ -116,6 +116,8 @@ pub(crate) struct Attempts {
     /// The id of the shop in which the call must stay, or 0 for any.
     pub(crate) shop: u64,
     pub(crate) deadline: Instant,
+    /// Whether traces hide it.
+    pub(crate) is_routine: bool,
     /// Attempts that may have taken effect.
     in_doubt: usize,
     /// When the last hedged attempt would have timed out.
@@ -138,6 +140,7 @@ impl Attempts {
             on_overload,
             shop,
             deadline,
+            is_routine: false,
             in_doubt: 0,
             hedged_until: None,
             overloads: 0,

@@ -33,17 +33,13 @@ pub struct Database<S> {
     on_overload: OnOverload,
     /// The id of the only shop that this handle calls, or 0.
     shop: u64,
+    is_routine: bool,
     schema: PhantomData<fn() -> S>,
 }
 
 impl<S> Clone for Database<S> {
     fn clone(&self) -> Self {
-        Database {
-            group: Arc::clone(&self.group),
-            on_overload: self.on_overload,
-            shop: self.shop,
-            schema: PhantomData,
-        }
+        Database { group: Arc::clone(&self.group), ..*self }
     }
 }
 
@@ -84,7 +80,13 @@ impl<S: Schema> Database<S> {
     ) -> Self {
         let connector = Connector { dialer, timeout: options.connect_timeout, wanted, view };
         let group = Group::new::<S>(nodes, options, connector);
-        Database { group: Arc::new(group), on_overload: OnOverload::FailFast, shop: 0, schema: PhantomData }
+        Database {
+            group: Arc::new(group),
+            on_overload: OnOverload::FailFast,
+            shop: 0,
+            is_routine: false,
+            schema: PhantomData,
+        }
     }
 
     /// Connects now, on the current runtime, so that calls can come from other runtimes.
@@ -97,6 +99,12 @@ impl<S: Schema> Database<S> {
     #[must_use]
     pub fn patient(&self) -> Self {
         Database { on_overload: OnOverload::Retry, ..self.clone() }
+    }
+
+    /// A handle for polls and probes, whose queries a trace hides by default.
+    #[must_use]
+    pub fn routine(&self) -> Self {
+        Database { is_routine: true, ..self.clone() }
     }
 
     /// Makes this handle's calls fail once the client has moved on to another shop, as after a restore.
@@ -188,6 +196,7 @@ impl<S: Schema> Database<S> {
         deadline: std::time::Instant,
     ) -> Result<R, CallError> {
         let mut attempts = Attempts::new(Kind::Query, self.on_overload, self.shop(), deadline.into());
+        attempts.is_routine = self.is_routine;
         let response = self.group.call(query.encode_to_vec().into(), &mut attempts).await?;
         R::decode(response)
             .map_err(|error| CallError::Unavailable(format!("the node's response can't be read: {error}")))

@@ -72,7 +72,7 @@ impl database_server::Database for Node {
             reply::Body::Failure(Failure { kind: kind.into(), detail: "scripted".into(), retry_after_ms })
         };
         tokio::spawn(async move {
-            while let Ok(Some(Call { id, body })) = calls.message().await {
+            while let Ok(Some(Call { id, body, .. })) = calls.message().await {
                 let act = match body {
                     Some(_) => (node.script)(node.calls.fetch_add(1, Ordering::SeqCst)),
                     // A probe.

@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use agora_net::HostPort;
 use agora_proto::SessionPool;
 use agora_proto::database::database_client::DatabaseClient;
-use agora_proto::database::{StatusReply, StatusRequest, call};
+use agora_proto::database::{Call, StatusReply, StatusRequest, call};
 use agora_proto::limits::COMMAND_BYTES;
-use agora_runtime::recorder::To;
 use agora_runtime::recorder::calls::database_label;
+use agora_runtime::recorder::{self, To};
 use agora_runtime::telemetry::Span;
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
@@ -258,16 +258,15 @@ impl Group {
             Some(_) => attempts.deadline,
             None => attempts.deadline.min(now + timeout),
         };
-        let record = |id, body: &call::Body| {
-            if agora_runtime::recorder::is_on() {
-                agora_runtime::recorder::sent(
-                    id,
-                    Some(To::Process(node.name.clone())),
-                    database_label(self.database, body),
-                );
+        let record = |call: &Call| {
+            if recorder::is_on()
+                && let Some(label) = database_label(self.database, call)
+            {
+                recorder::sent(call.id, Some(To::Process(node.name.clone())), label);
             }
         };
-        let mut sent = Arc::clone(&pipeline).send(body, until, record).await?;
+        let call = Call { id: 0, body: Some(body), routine: attempts.is_routine };
+        let mut sent = Arc::clone(&pipeline).send(call, until, record).await?;
         // Most calls end here, without touching the detector.
         let overdue = now + detector::probe_interval(self.options.attempt_timeout);
         if let Ok(outcome) = timeout_at(until.min(overdue), &mut sent).await {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use agora_proto::database::{Call, Failure, Reply, call, failure, reply};
+use agora_proto::database::{Call, Failure, Reply, failure, reply};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use parking_lot::Mutex;
@@ -54,15 +54,15 @@ impl Pipeline {
         (Pipeline { calls, waiting: Mutex::new(waiting), liveness: Liveness::default() }, to_write)
     }
 
-    /// Queues a call, which `record` sees first. Cancelling this future sends nothing.
+    /// Gives a call its id, and queues it. `record` sees it first. Cancelling this future sends nothing.
     ///
     /// # Errors
     /// The stream is closed, or its queue is still full at `until`.
     pub(crate) async fn send(
         self: Arc<Self>,
-        body: call::Body,
+        call: Call,
         until: Instant,
-        record: impl FnOnce(u64, &call::Body),
+        record: impl FnOnce(&Call),
     ) -> Result<Sent, Failed> {
         let permit = match self.calls.try_reserve() {
             Ok(permit) => permit,
@@ -73,8 +73,9 @@ impl Pipeline {
         };
         let (answer, answered) = oneshot::channel();
         let Some(id) = self.register(answer) else { return Err(Failed::NotSent) };
-        record(id, &body);
-        permit.send(Call { id, body: Some(body) });
+        let call = Call { id, ..call };
+        record(&call);
+        permit.send(call);
         Ok(Sent { pipeline: self, id, answered })
     }
 
@@ -82,7 +83,7 @@ impl Pipeline {
     pub(crate) async fn probe(&self) {
         let (answer, answered) = oneshot::channel();
         if let Some(id) = self.register(answer)
-            && self.calls.send(Call { id, body: None }).await.is_ok()
+            && self.calls.send(Call { id, ..Call::default() }).await.is_ok()
         {
             drop(answered.await);
         }
@@ -214,8 +215,11 @@ impl Liveness {
 mod tests {
     use super::*;
 
-    fn query() -> call::Body {
-        call::Body::Query(Bytes::from_static(b"?"))
+    fn query() -> Call {
+        Call {
+            body: Some(agora_proto::database::call::Body::Query(Bytes::from_static(b"?"))),
+            ..Call::default()
+        }
     }
 
     fn response(id: u64) -> Reply {
@@ -228,7 +232,7 @@ mod tests {
     }
 
     async fn send(pipeline: &Arc<Pipeline>) -> Result<Sent, Failed> {
-        Arc::clone(pipeline).send(query(), Instant::now() + Duration::from_secs(1), |_, _| ()).await
+        Arc::clone(pipeline).send(query(), Instant::now() + Duration::from_secs(1), |_| ()).await
     }
 
     #[tokio::test]

@@ -21,7 +21,7 @@ pub mod telemetry;
 pub use bounded_read::{read_text, read_text_file};
 pub use config::{
     Accounts, Admission, ClusterConfig, ClusterFileError, DATABASE_NODES_MAX, Endpoint, Financial, History,
-    Http, Links, Log, LogStore, Membership, Network, Role, Shop, Timing, Tls,
+    Http, Log, LogStore, Membership, Network, ParseError, Role, Shop, Timing, Tls,
 };
 pub use free_ports::FreePorts;
 pub use lifeline::{LIFELINE_VARIABLE, ORPHANS_END_WITHIN, watch_lifeline};

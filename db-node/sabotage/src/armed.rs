@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::{Guarantee, Messages};
+use crate::Guarantee;
 
 /// How often the file is read.
 const READ_EVERY: Duration = Duration::from_millis(50);
@@ -27,8 +27,6 @@ pub(crate) struct Machine {
     pub full: bool,
     /// Whether the node rejects every command.
     pub refuse_writes: bool,
-    /// Faults of outgoing messages.
-    pub messages: Messages,
 }
 
 pub(crate) fn breaks(guarantee: Guarantee) -> bool {
@@ -85,9 +83,6 @@ fn parse(text: &str) -> Machine {
             "history_read_ms" => machine.history_read_ms = value.parse().unwrap_or_default(),
             "full" => machine.full = value == "yes",
             "refuse_writes" => machine.refuse_writes = value == "yes",
-            "loss_percent" => machine.messages.loss_percent = value.parse().unwrap_or_default(),
-            "duplication_percent" => machine.messages.duplication_percent = value.parse().unwrap_or_default(),
-            "delay_ms" => machine.messages.delay_ms = value.parse().unwrap_or_default(),
             _ => {}
         }
     }
@@ -111,11 +106,7 @@ mod tests {
     #[test]
     fn faults_are_parsed_per_line_and_default_to_none() {
         assert_eq!(parse(""), Machine::default());
-        let machine = parse("clock_ms=-5000\nsync_ms=30\nfull=yes\nloss_percent=20\ndelay_ms=40\n");
-        let messages = Messages { loss_percent: 20, duplication_percent: 0, delay_ms: 40 };
-        assert_eq!(
-            machine,
-            Machine { clock_ms: -5000, sync_ms: 30, full: true, messages, ..Machine::default() }
-        );
+        let machine = parse("clock_ms=-5000\nsync_ms=30\nfull=yes\n");
+        assert_eq!(machine, Machine { clock_ms: -5000, sync_ms: 30, full: true, ..Machine::default() });
     }
 }

@@ -156,24 +156,3 @@ pub fn history_read() {
     #[cfg(feature = "armed")]
     std::thread::sleep(std::time::Duration::from_millis(armed::machine().history_read_ms));
 }
-
-/// Faults of the individual messages that this process sends to its peers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Messages {
-    /// The percentage dropped.
-    pub loss_percent: u32,
-    /// The percentage sent twice.
-    pub duplication_percent: u32,
-    /// The maximum random delay, which reorders messages.
-    pub delay_ms: u64,
-}
-
-/// The current message faults.
-#[must_use]
-#[inline]
-pub fn messages() -> Messages {
-    #[cfg(feature = "armed")]
-    return armed::machine().messages;
-    #[cfg(not(feature = "armed"))]
-    Messages::default()
-}

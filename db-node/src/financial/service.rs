@@ -115,7 +115,7 @@ async fn call(
     message: Result<Bytes, BytesRejection>,
 ) -> Response {
     let parent = headers.get(TRACEPARENT).and_then(|value| value.to_str().ok());
-    let _span = Span::server(|| "payment".to_owned(), parent);
+    let span = Span::server(|| "payment".to_owned(), parent);
     let message = match message {
         Ok(message) => message,
         Err(error) => {
@@ -128,7 +128,8 @@ async fn call(
         Ok(operation) => {
             let key = || headers.get(KEY_HEADER)?.to_str().ok()?.parse().ok();
             let serving = Serving::begin(|| Some((key(), label(Class::Call, operation.name(), ""))));
-            let response = service.serve(operation, &headers).await.unwrap_or_else(|error| failed(&error));
+            let served = span.scope(&serving, service.serve(operation, &headers)).await;
+            let response = served.unwrap_or_else(|error| failed(&error));
             serving.respond(response.status().as_u16());
             response
         }

@@ -179,6 +179,7 @@ impl LedgerHandle {
     async fn execute(&self, command: Command) -> Result<Body, LedgerError> {
         self.admit().await?;
         let (command, began) = (Bytes::from(command.encode_to_vec()), Instant::now());
+        agora_runtime::recorder::calls::submitting(&command);
         let mut unknown = None;
         loop {
             match self.group.execute(command.clone()).await {

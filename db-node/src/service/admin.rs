@@ -1,4 +1,5 @@
-//! The `Admin` service: read barriers, write holds and snapshots, from which a coordinator builds a consistent cut.
+//! The `Admin` service: read barriers, write holds and snapshots, from which a coordinator builds a consistent cut; and
+//! a look at the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +7,12 @@ use std::time::Duration;
 use agora_group::{FrozenState, spawn};
 use agora_proto::admin::admin_server::{Admin, AdminServer};
 use agora_proto::admin::snapshot_part::Part;
-use agora_proto::admin::{BarrierRequest, Drained, HoldRequest, Position, SnapshotPart, Transfer};
+use agora_proto::admin::{
+    BarrierRequest, Drained, HoldRequest, LogEntry, LogPart, Position, ReadLogRequest, SnapshotPart, Transfer,
+};
+use agora_proto::call_name;
+use agora_proto::database::call::Body;
+use agora_proto::limits::LOG_PART_ENTRIES;
 use agora_proto::shop::Wanted;
 use agora_proto::snapshot::{Record, Records};
 use agora_runtime::{Turn, let_others_go_first};
@@ -73,6 +79,21 @@ impl Admin for AdminService {
             return Err(Status::failed_precondition(other));
         }
         Ok(Response::new(self.pin().await?.0))
+    }
+
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> Result<Response<LogPart>, Status> {
+        let ReadLogRequest { from, count } = request.into_inner();
+        let logged = self.shared.group.read_log(from, count.min(LOG_PART_ENTRIES).into()).await;
+        // A node's own entries, such as its reports and probes, are no calls.
+        let name =
+            |command| call_name(self.shared.options.database, &Body::Command(command)).unwrap_or("Internal");
+        let entries = logged.map_err(Status::unavailable)?.into_iter().map(|entry| {
+            let names =
+                entry.commands.into_iter().map(name).chain(entry.changes_members.then_some("ChangeMembers"));
+            let commands = names.map(Into::into).collect();
+            LogEntry { index: entry.index, term: entry.term, committed: entry.is_committed, commands }
+        });
+        Ok(Response::new(LogPart { entries: entries.collect() }))
     }
 
     async fn hold(&self, request: Request<HoldRequest>) -> Result<Response<Self::HoldStream>, Status> {

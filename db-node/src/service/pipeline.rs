@@ -94,8 +94,7 @@ impl Pipeline {
             let ended = match calls.poll_next_unpin(cx) {
                 Poll::Ready(Some(Ok(call))) => {
                     let (id, database) = (call.id, self.shared.options.database);
-                    let serving =
-                        Serving::begin(|| Some((Some(id), database_label(database, call.body.as_ref()?))));
+                    let serving = Serving::begin(|| Some((Some(id), database_label(database, &call)?)));
                     let free = self.shared.stream_calls_max.saturating_sub(self.in_flight.len());
                     let started = match self.draining {
                         Some(why) => Err(Failure::Unavailable(why.into())),

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use agora_net::Dialer;
+use agora_net::faults::{self, Direction};
 use agora_proto::shop::{self, Wanted};
 use agora_proto::{Cents, Currency, key_hash};
 use agora_runtime::recorder::{To, calls};
@@ -22,6 +23,7 @@ use agora_runtime::{ClusterConfig, Role};
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder, StatusCode};
+use tokio::time::timeout;
 
 use agora_proto::card::last_four;
 use agora_proto::financial::MEMBERS_PATH;
@@ -200,7 +202,7 @@ impl PaymentClient {
             asked.fetch_add(1, Ordering::Relaxed);
             let request =
                 self.request(Method::GET, format!("{}{MEMBERS_PATH}", url.trim_end_matches('/')))?;
-            let response = request.send().await.map_err(|error| not_sent_or_unknown(&error))?;
+            let response = self.send(&url, request).await?;
             foreign.fetch_add(usize::from(response.status() == StatusCode::CONFLICT), Ordering::Relaxed);
             let body = read_bounded(response).await?;
             serde_json::from_slice(&body)
@@ -223,6 +225,16 @@ impl PaymentClient {
             .to_header()
             .into_iter()
             .fold(request, |request, value| request.header(shop::HEADER, value)))
+    }
+
+    /// reqwest dials its own connections, so the network's faults apply to the request and the response as wholes.
+    async fn send(&self, url: &str, request: RequestBuilder) -> Result<reqwest::Response, PaymentError> {
+        let address = url.split('/').nth(2).unwrap_or_default();
+        let cross = |direction| timeout(self.timeouts.request, faults::cross(address, direction));
+        cross(Direction::Out).await.map_err(|_| PaymentError::NotDone("the connection timed out".into()))?;
+        let response = request.send().await.map_err(|error| not_sent_or_unknown(&error))?;
+        cross(Direction::In).await.map_err(|_| PaymentError::Unknown("the response timed out".into()))?;
+        Ok(response)
     }
 
     /// Drops the pooled connections after a TLS reload, so that no card goes to a revoked server.
@@ -314,21 +326,16 @@ impl PaymentClient {
         let span = Span::client(|| operation.to_owned());
         let key = calls::calling(operation, || self.members.id_of(&url).map(To::LedgerMember));
         let mut request = self
-            .request(Method::POST, url)?
+            .request(Method::POST, url.clone())?
             .header(CONTENT_TYPE, soap::CONTENT_TYPE)
             .header("SOAPAction", format!("\"{}:{operation}\"", soap::FINANCIAL_NAMESPACE))
             .body(soap::write_request(operation, parameters, self.currency));
         if let Some(parent) = span.traceparent() {
             request = request.header(TRACEPARENT, parent);
         }
-        let response = key
-            .iter()
-            .fold(request, |request, key| request.header(calls::KEY_HEADER, *key))
-            .send()
-            .await
-            .inspect(|_| key.into_iter().for_each(calls::answered))
-            .inspect_err(|error| span.fail(error))
-            .map_err(|error| not_sent_or_unknown(&error))?;
+        let request = key.iter().fold(request, |request, key| request.header(calls::KEY_HEADER, *key));
+        let response = self.send(&url, request).await.inspect_err(|error| span.fail(error))?;
+        key.into_iter().for_each(calls::answered);
         let status = response.status();
         if status == StatusCode::SERVICE_UNAVAILABLE {
             let fault =

@@ -116,7 +116,7 @@ impl Finisher {
         let voids = matches!(job, Job::Void | Job::Repay);
         let deadline = Instant::now() + POLL_TIMEOUT;
         // Recovery must progress under overload too, and no client is waiting.
-        let databases = self.app.databases.patient();
+        let databases = self.app.databases.routine();
         // Read first, so that an idle poll costs no write.
         let query = (queue.poll)(GetUnfinished {});
         let unfinished = expected!(customer::Unfinished, databases.query_customer(deadline, query).await?)?;

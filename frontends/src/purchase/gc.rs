@@ -21,7 +21,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn round(app: &Arc<App>) -> Result<bool, Failure> {
     let deadline = Instant::now() + ROUND_TIMEOUT;
     // Must run under overload too: a full reservation table blocks all purchases.
-    let databases = app.databases.patient();
+    let databases = app.databases.routine();
     let query = product::query::Body::ListSold(ListSold { limit: PURCHASES_AT_ONCE });
     let sold = expected!(product::Sold, databases.query_product(deadline, query).await?)?;
     if sold.purchase_ids.is_empty() {

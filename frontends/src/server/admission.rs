@@ -155,7 +155,7 @@ where
     S: Service<Request, Response = Response, Error = Infallible> + Send + 'static,
     S::Future: Send + 'static,
 {
-    let is_read_only = request.method().is_safe();
+    let is_read_only = super::observe::is_read_only(&request);
     let served = runtime.spawn(async move { inner.call(request).await });
     match AbortOnDropHandle::new(served).await {
         Ok(answer) => answer,

@@ -40,7 +40,7 @@ pub async fn ready(State(app): State<Arc<App>>) -> Result<Json<Healthy>, Problem
 async fn check_databases(app: &App) -> Result<(), Problem> {
     let deadline = Instant::now() + PROBE_TIMEOUT;
     // Overload does not make a database unready.
-    let databases = app.databases.patient();
+    let databases = app.databases.routine();
     let probe = GetAccount { role: Role::Seller.into(), user_id: 0 };
     let customer = databases.query_customer(deadline, customer::query::Body::GetAccount(probe));
     let nothing = GetSellerRating { seller_id: 0 };

@@ -58,7 +58,8 @@ pub async fn observe(State(log): State<AccessLog>, request: Request, next: Next)
     let (request_id, trace_id) = (id.to_str().unwrap_or_default(), trace.trace_id());
     let span = tracing::info_span!("request", id = request_id, method, route, trace_id);
     let answer = AssertUnwindSafe(with_deadline(request, next)).catch_unwind().instrument(span.clone());
-    let mut response = trace.scope(answer).await.unwrap_or_else(|panic| span.in_scope(|| panicked(panic)));
+    let mut response =
+        trace.scope(&serving, answer).await.unwrap_or_else(|panic| span.in_scope(|| panicked(panic)));
     let (status, took) = (response.status(), started.elapsed());
     serving.respond(status.as_u16());
     trace.set("http.response.status_code", i64::from(status.as_u16()));
@@ -145,11 +146,16 @@ fn panicked(panic: Box<dyn Any + Send + 'static>) -> Response {
 /// Enforces the hard deadline. Requests that are exempt from admission control have none.
 async fn with_deadline(request: Request, next: Next) -> Response {
     let Some(Arrival(at)) = request.extensions().get().copied() else { return next.run(request).await };
-    let is_read_only = request.method().is_safe();
+    let is_read_only = is_read_only(&request);
     match tokio::time::timeout_at((at + REQUEST_TIMEOUT + GRACE).into(), next.run(request)).await {
         Ok(response) => response,
         Err(_) => interrupted(is_read_only, "the request took too long"),
     }
+}
+
+/// A plan is posted only because it has a body.
+pub fn is_read_only(request: &Request) -> bool {
+    request.method().is_safe() || request.uri().path() == "/v1/import-plan"
 }
 
 /// The response for a request that was cut off. A mutation may have taken effect.
@@ -167,6 +173,20 @@ mod tests {
     use tower::ServiceExt;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_request_that_may_have_changed_something_ends_with_an_unknown_outcome() {
+        let router = Router::new()
+            .fallback(std::future::pending::<()>)
+            .layer(from_fn_with_state(AccessLog(false), observe));
+        for (method, path, status) in
+            [("GET", "/v1/items", 503), ("POST", "/v1/import-plan", 503), ("POST", "/v1/items", 504)]
+        {
+            let request = Request::builder().method(method).uri(path).extension(Arrival(Instant::now()));
+            let response = router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(response.status(), status, "{method} {path}");
+        }
+    }
 
     #[tokio::test]
     async fn a_panic_becomes_an_internal_error_without_its_message() {

@@ -111,7 +111,7 @@ async fn serve(
     let router = routes::router(app.clone(), public.merge(web::router(role)))?;
     purchase::counters::register();
     tokio::spawn(purchase::finisher::run(app.clone(), stop.clone()).boxed());
-    tokio::spawn(publish_last_backup(app.databases.customer.clone()).boxed());
+    tokio::spawn(publish_last_backup(app.databases.customer.routine()).boxed());
     tokio::spawn(currency::watch(app.clone()).boxed());
     tokio::spawn(app.payments.clone().follow_members().boxed());
     if role == Role::Seller {

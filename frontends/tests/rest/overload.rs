@@ -41,7 +41,7 @@ impl database_server::Database for FullNode {
         let (replies, outgoing) = mpsc::channel(100);
         let (node, mut calls) = (self.clone(), request.into_inner());
         tokio::spawn(async move {
-            while let Ok(Some(Call { id, body })) = calls.message().await {
+            while let Ok(Some(Call { id, body, .. })) = calls.message().await {
                 // A call without a body is a probe.
                 node.asked.fetch_add(body.is_some().into(), Ordering::SeqCst);
                 let kind = failure::Kind::Overloaded.into();

@@ -43,6 +43,8 @@ pub(crate) fn assemble(processes: Vec<Process>, mut tapes: Vec<Tape>) -> Trace {
             label.summary = with_names(&label.summary, &processes, process);
             let what = match (event, *partner) {
                 (Event::Local, _) => What::Local { took_us: record.took_us },
+                (Event::Impaired, _) => What::Fault(Fault::Impaired),
+                (Event::Healed, _) => What::Fault(Fault::Healed),
                 (Event::Sent, Some((receiver, receipt))) => {
                     What::Message { to: tapes[receiver].process, received_us: Some(times[receiver][receipt]) }
                 }
@@ -68,6 +70,7 @@ pub(crate) fn assemble(processes: Vec<Process>, mut tapes: Vec<Tape>) -> Trace {
             };
             steps.push(Step {
                 key,
+                parent: record.parent,
                 why_dropped: record.why_dropped,
                 ..Step::new(at_us, process, label, what)
             });

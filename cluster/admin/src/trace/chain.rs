@@ -1,81 +1,155 @@
-//! The chain of steps that a caller waited for.
-//!
-//! Messages do not say what caused them, so it is inferred, backwards from the response. That holds for a lone call.
+//! Links steps by the ids in their labels: a call names the call that caused it, and a step of either protocol names its
+//! commands and its log entries. So other work in the cluster does not change the result.
 
-use agora_proto::trace::Class;
+use agora_proto::trace::label::Missing;
+use agora_proto::trace::{Class, Label};
+use agora_runtime::Role;
 
-use crate::trace::assemble::CLIENT;
-use crate::trace::kinds::{Stage, kind};
+use crate::trace::assemble::{CLIENT, drop_routine_reads};
 use crate::trace::steps::{Step, Trace, What};
 
 impl Trace {
-    /// Cuts the trace to the last call of a client, and marks what that client waited for. Returns its latency.
-    pub fn focus_on_last_call(&mut self) -> Option<i64> {
-        let is_answer = |step: &Step| matches!(step.what, What::Message { to: CLIENT, .. });
-        let last = self.steps.iter().rposition(is_answer)?;
-        let Step { key, at_us: until_us, .. } = self.steps[last];
-        let from_us = self.steps.iter().find(|step| step.key == !key)?.at_us;
-        let mut next = Some(last);
-        while let Some(index) = next {
-            self.steps[index].is_waited_for = true;
-            next = cause(&self.steps[..index], &self.steps[index]);
-        }
+    /// Cuts the trace to the last client's call with this summary, and marks what that client waited for. Returns its
+    /// latency, or `None` if a link of the chain was not recorded.
+    pub fn focus_on_call(&mut self, summary: &str) -> Option<i64> {
+        let request =
+            self.steps.iter().rposition(|it| it.process == CLIENT && it.label.summary == summary)?;
+        let chain = self.chain(request)?;
+        let (from_us, until_us) = (self.steps[request].at_us, self.steps[*chain.first()?].at_us);
+        chain.into_iter().for_each(|index| self.steps[index].is_waited_for = true);
         self.cut(from_us, until_us);
         Some(until_us - from_us)
     }
+
+    /// Marks the message from which the sender of this NACK learned of its gap, and returns its kind.
+    pub fn mark_revealer(&mut self, nack: usize) -> Option<String> {
+        let index = self.revealer(nack)?;
+        self.steps[index].is_waited_for = true;
+        Some(self.steps[index].label.kind.clone())
+    }
+
+    /// Leaves out what an idle cluster does too, unless it is marked or has revealed a gap.
+    pub fn hide_routine(&mut self) {
+        for index in Vec::from_iter((0..self.steps.len()).filter_map(|nack| self.revealer(nack))) {
+            self.steps[index].label.set_class(Class::Protocol);
+        }
+        self.steps.retain(|step| step.is_waited_for || step.label.class() != Class::Routine);
+        drop_routine_reads(self);
+    }
+
+    /// The first message to show the sender of a NACK that the missing thing exists.
+    fn revealer(&self, nack: usize) -> Option<usize> {
+        let (missing, What::Message { to, .. }) = (self.steps[nack].label.missing?, self.steps[nack].what)
+        else {
+            return None;
+        };
+        let reveals = |Step { label, process, .. }: &Step| match missing {
+            Missing::Entry(slot) => label.stored >= slot || label.entries.is_some_and(|it| it.first > slot),
+            Missing::Request(number) => *process == to && label.requested >= number,
+        };
+        self.before(nack, 0, reveals).first().copied()
+    }
+
+    /// From the response back to the request. A frontend takes one step after another, and may attempt each several times.
+    fn chain(&self, request: usize) -> Option<Vec<usize>> {
+        let (steps, mut chain) = (&self.steps, vec![self.response_to(request)?]);
+        let is_its_call = |it: &Step| {
+            it.parent == steps[request].key && matches!(it.label.class(), Class::Call | Class::Query)
+        };
+        let mut next = chain[0];
+        let mut calls = Vec::from_iter((request..next).filter(|index| is_its_call(&steps[*index])));
+        while let Some(&last) = calls.last() {
+            let is_attempt = |call: &usize| steps[*call].label.kind == steps[last].label.kind;
+            let answered = calls.iter().copied().filter(is_attempt).filter_map(|call| {
+                let response = self.response_to(call)?;
+                let at_us = steps[response].ended_at(steps[next].process)?;
+                (at_us <= steps[next].at_us).then_some((at_us, call, response))
+            });
+            let awaited = match answered.max() {
+                Some((_, call, response)) => {
+                    chain.push(response);
+                    chain.extend(self.write(call, response)?);
+                    Some(call)
+                }
+                // An attempt without a response held the next one up. Any other such call ran in the background.
+                None => is_attempt(&next).then_some(last),
+            };
+            chain.extend(awaited);
+            next = awaited.unwrap_or(next);
+            calls.retain(|call| *call < awaited.unwrap_or(last));
+        }
+        chain.push(request);
+        Some(chain)
+    }
+
+    /// The steps between a call to a store and its response, backwards. There are none unless it committed a command.
+    fn write(&self, call: usize, response: usize) -> Option<Vec<usize>> {
+        let steps = &self.steps;
+        let names_it =
+            |it: &Step| steps[response].label.commands.iter().any(|id| it.label.commands.contains(id));
+        let is_local = |it: &Step| matches!(it.what, What::Local { .. });
+        let is_relay = |it: &Step| it.label.kind == "ForwardReply";
+        let relay = self.before(response, call, |it| is_relay(it) && names_it(it)).pop();
+        let Some(commit) =
+            self.before(relay.unwrap_or(response), call, |it| is_local(it) && names_it(it)).pop()
+        else {
+            return Some(Vec::new());
+        };
+        let entry = steps[commit].label.entries?.first;
+        let holds = |label: &Label| label.entries.is_some_and(|it| (it.first..=it.last).contains(&entry));
+        let is_fsync = |it: &Step| it.label.kind == "Fsync" && holds(&it.label);
+
+        // The commit waited for the member that completed the quorum. The broadcast also waits for the node's own disk.
+        let stored = self.before(commit, call, |it| is_fsync(it) || it.label.stored >= entry);
+        let stored = firsts(stored, |index| steps[index].process);
+        let role = self.processes[steps[commit].process].role;
+        let quorum = self.processes.iter().filter(|it| it.role == role).count() / 2 + 1;
+        let own = stored.iter().position(|index| role == Some(Role::Customer) && is_local(&steps[*index]));
+        let decisive = *stored.get(own.unwrap_or(0).max(quorum - 1)).or(stored.last())?;
+        let mut chain = Vec::from_iter(relay.into_iter().chain([commit, decisive]));
+        if !is_local(&steps[decisive]) {
+            chain.push(self.before(decisive, call, is_fsync).pop()?);
+        }
+
+        // A member needs the entry and its command, and has each from the first message of a kind that carried it.
+        let is_call = |it: &Step| it.key == steps[call].key;
+        let carries =
+            |it: &Step| !is_local(it) && !is_relay(it) && (is_call(it) || names_it(it) || holds(&it.label));
+        loop {
+            let carriers = self.before(*chain.last()?, call, carries);
+            let carrier = firsts(carriers, |index| &steps[index].label.kind).pop()?;
+            if steps[carrier].label.class() == Class::Call {
+                return Some(chain);
+            }
+            chain.push(carrier);
+        }
+    }
+
+    fn response_to(&self, call: usize) -> Option<usize> {
+        (call..self.steps.len()).find(|index| self.steps[*index].key == !self.steps[call].key)
+    }
+
+    /// The wanted steps from `since` on that ended at a step's process before it began, in the order of their ends.
+    fn before(&self, index: usize, since: usize, is_wanted: impl Fn(&Step) -> bool) -> Vec<usize> {
+        let step = &self.steps[index];
+        let began_us =
+            if let What::Local { took_us } = step.what { step.at_us - took_us as i64 } else { step.at_us };
+        let ended_us =
+            |other: &usize| self.steps[*other].ended_at(step.process).filter(|at_us| *at_us <= began_us);
+        let mut found =
+            Vec::from_iter((since..index).filter(|it| ended_us(it).is_some() && is_wanted(&self.steps[*it])));
+        found.sort_by_key(ended_us);
+        found
+    }
 }
 
-/// The last step to end at a step's process before that began, among those that it can have waited for.
-fn cause(earlier: &[Step], step: &Step) -> Option<usize> {
-    let stage = kind(&step.label.kind).stage;
-    let began_us =
-        if let What::Local { took_us } = step.what { step.at_us - took_us as i64 } else { step.at_us };
-    let ended_here = |other: &Step| match other.what {
-        What::Message { to, received_us } => received_us.filter(|_| to == step.process),
-        What::Local { .. } => (other.process == step.process).then_some(other.at_us),
-        What::Fault(_) => None,
-    };
-    let can_wait_for = |other: &Step| match (kind(&other.label.kind).stage, stage) {
-        // A frontend goes on once it has its previous response.
-        (Stage::Call | Stage::Respond, Stage::Call | Stage::Respond) => true,
-        (other, own) => other < own,
-    };
-    let candidates =
-        earlier.iter().enumerate().filter(|(_, other)| step.process != CLIENT && can_wait_for(other));
-    // A late acknowledgement may arrive between a write's commit and its response.
-    let write = earlier.iter().rfind(|call| call.key == !step.key && call.label.class() == Class::Call);
-    let answers_since =
-        |at_us| step.label.kind == "ForwardReply" || write.is_some_and(|call| call.at_us < at_us);
-    let is_its_commit =
-        |other: &Step| kind(&other.label.kind).stage == Stage::Commit && answers_since(other.at_us);
-    let ends =
-        candidates.filter_map(|(index, other)| Some((is_its_commit(other), ended_here(other)?, index)));
-    ends.filter(|(_, ended_us, _)| *ended_us <= began_us).max().map(|(.., index)| index)
+/// The first of each key, in the same order.
+fn firsts<K: Ord>(mut indexes: Vec<usize>, key: impl Fn(usize) -> K) -> Vec<usize> {
+    let mut seen = std::collections::BTreeSet::new();
+    indexes.retain(|index| seen.insert(key(*index)));
+    indexes
 }
 
-#[test]
-fn the_chain_follows_the_acknowledgement_that_made_the_quorum() {
-    use agora_proto::trace::Label;
-    let sent = |to, received_us| What::Message { to, received_us: Some(received_us) };
-    let steps = [
-        (0, CLIENT, "Reserve", sent(1, 0), true),
-        (10, 1, "Append", sent(2, 20), false),
-        (11, 1, "Append", sent(3, 30), true),
-        (50, 2, "Fsync", What::Local { took_us: 25 }, false),
-        (51, 2, "AppendReply", sent(1, 55), false),
-        (52, 1, "Append", sent(3, 58), false),
-        (60, 3, "Fsync", What::Local { took_us: 25 }, true),
-        (61, 3, "AppendReply", sent(1, 65), true),
-        (70, 1, "Commit", What::Local { took_us: 0 }, true),
-        (71, 4, "AppendReply", sent(1, 75), false),
-        (80, 1, "Response", sent(CLIENT, 80), true),
-    ];
-    let step = |&(at_us, process, kind, what, _): &(i64, usize, &str, What, bool)| {
-        let key = [("Reserve", 7), ("Response", !7)].iter().find(|it| it.0 == kind).map_or(0, |it| it.1);
-        let label = Label { kind: kind.into(), class: Class::Call.into(), ..Default::default() };
-        Step { key, ..Step::new(at_us, process, label, what) }
-    };
-    let mut trace = Trace { steps: steps.iter().map(step).collect(), ..Trace::default() };
-    assert_eq!(trace.focus_on_last_call(), Some(80));
-    assert_eq!(Vec::from_iter(trace.steps.iter().map(|it| it.is_waited_for)), steps.map(|it| it.4));
-}
+#[cfg(test)]
+#[path = "chain_tests.rs"]
+mod tests;

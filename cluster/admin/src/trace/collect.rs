@@ -5,12 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agora_net::Channel;
-use agora_proto::trace::lose_request::What as Loss;
+use agora_proto::trace::FollowRequest;
 use agora_proto::trace::recorder_client::RecorderClient;
-use agora_proto::trace::{FollowRequest, LoseRequest};
 use agora_runtime::{ClusterConfig, Role};
 use anyhow::bail;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -63,14 +61,6 @@ impl Tracer {
             }
         }
         Ok(Tracer(recorders))
-    }
-
-    /// Asks one process, or all, to lose messages for the next seconds. One that is down loses nothing.
-    pub async fn lose(&self, name: Option<&str>, what: Loss) {
-        let asked = self.0.iter().filter(|(process, _)| name.is_none_or(|name| name == process.name));
-        let ask =
-            async |mut client: RecorderClient<Channel>| client.lose(LoseRequest { what: Some(what) }).await;
-        join_all(asked.map(|(_, client)| timeout(CALL_TIMEOUT / 3, ask(client.clone())))).await;
     }
 
     /// Returns once every process is being recorded, or has failed to answer. Fails if none is.

@@ -63,6 +63,7 @@ pub(crate) enum Shape {
     #[default]
     Commit,
     Fault,
+    Healed,
     /// A box up to this lane.
     Note(usize),
 }
@@ -169,6 +170,7 @@ impl Diagram {
             Shape::Fsync => ("fsync", format!("M{:.0} {:.0}h8v8h-8z", x - 4.0, y - 4.0)),
             Shape::Commit => ("commit", format!("M{x:.0} {:.0}l6 6l-6 6l-6 -6z", y - 6.0)),
             Shape::Fault => ("fault", cross((x, y), 5.0)),
+            Shape::Healed => ("healed", format!("M{:.0} {y:.0}l4 5l7 -10", x - 5.0)),
             Shape::Note(last) => {
                 let width = (self.place((last, 0)).0 - x).max(item.label.chars().count() as f64 * 6.6) + 40.0;
                 label_at = (x - 10.0, y - 2.0);

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::trace::diagram::{Diagram, Item, Shape};
 use crate::trace::kinds::{WHY_LOST, kind};
-use crate::trace::steps::{Step, Trace, What, ms};
+use crate::trace::steps::{Fault, Step, Trace, What, ms};
 
 /// A picture shows no more steps than this.
 pub const STEPS_MAX: usize = 2_000;
@@ -23,7 +23,7 @@ const LABEL_CHARS_MAX: usize = 64;
 const PAUSE_US: i64 = 20_000;
 /// The copies of a multicast leave within this, and a row spans no more.
 const MULTICAST_US: i64 = 2_000;
-const LEGEND: &str = "■ fsync · ◆ commit · ✕ lost, or down · time runs downwards, not to scale";
+const LEGEND: &str = "■ fsync · ◆ commit · ✕ lost, or a fault · time runs downwards, not to scale";
 
 impl Trace {
     pub fn diagram(&self, title: &str) -> Diagram {
@@ -47,6 +47,7 @@ impl Trace {
                 What::Message { to, received_us: None } => Shape::Lost(lane(to)),
                 What::Local { took_us: 0 } => Shape::Commit,
                 What::Local { .. } => Shape::Fsync,
+                What::Fault(Fault::Healed) => Shape::Healed,
                 What::Fault(_) => Shape::Fault,
             };
             let kind = kind(&step.label.kind);

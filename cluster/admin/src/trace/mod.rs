@@ -5,9 +5,9 @@
 //! | module | job |
 //! |---|---|
 //! | `collect` | follows the processes' recorders; the only one with I/O |
+//! | `chain` | links steps by their ids: what a caller waited for, and what revealed a gap |
 //! | `assemble`, `tape` | pairs sends with receipts, and puts all clocks in order |
 //! | `layout`, `mermaid` | turn a trace, or a figure of the manual, into a diagram |
-//! | `chain` | finds the steps that a caller waited for |
 //! | `diagram` | draws a space-time diagram |
 //! | `kinds`, `steps` | why each kind of step happens; the steps, as text and JSON |
 #![allow(missing_docs)]
@@ -26,4 +26,4 @@ pub use collect::{Recording, Routine, Tracer};
 pub use diagram::{Diagram, STYLE, Styling};
 pub use layout::STEPS_MAX;
 pub use mermaid::figures;
-pub use steps::{Step, Trace, What};
+pub use steps::{Fault, Step, Trace, What};

@@ -36,6 +36,8 @@ pub struct Step {
     /// Empty unless its sender dropped it.
     pub(crate) why_dropped: String,
     pub(crate) key: u64,
+    /// The key of the call that its process was serving.
+    pub(crate) parent: u64,
     pub(crate) is_waited_for: bool,
 }
 
@@ -45,7 +47,7 @@ pub enum What {
     Message { to: usize, received_us: Option<i64> },
     /// An fsync, which has ended by `at_us` and takes time, or a commit, which takes none.
     Local { took_us: u64 },
-    /// The tracer's own observation.
+    /// The tracer's own observation, or a change of the network.
     Fault(Fault),
 }
 
@@ -55,6 +57,8 @@ pub enum Fault {
     Silent,
     Unrecorded,
     Overflow,
+    Impaired,
+    Healed,
 }
 
 #[derive(Serialize)]
@@ -83,7 +87,25 @@ pub(crate) fn ms(micros: i64) -> String {
 
 impl Step {
     pub(crate) fn new(at_us: i64, process: usize, label: Label, what: What) -> Step {
-        Step { at_us, process, label, what, why_dropped: String::new(), key: 0, is_waited_for: false }
+        Step {
+            at_us,
+            process,
+            label,
+            what,
+            why_dropped: String::new(),
+            key: 0,
+            parent: 0,
+            is_waited_for: false,
+        }
+    }
+
+    /// When a message arrived, or a local step ended, at this process.
+    pub(crate) fn ended_at(&self, process: usize) -> Option<i64> {
+        match self.what {
+            What::Message { to, received_us } => received_us.filter(|_| to == process),
+            What::Local { .. } => (self.process == process).then_some(self.at_us),
+            What::Fault(_) => None,
+        }
     }
 
     pub fn is_lost(&self) -> bool {
@@ -101,6 +123,14 @@ impl Trace {
                 *received_us -= from_us;
             }
         }
+    }
+
+    /// Drops the steps of this role's processes, and the messages to them.
+    pub fn leave_out(&mut self, role: Role) {
+        let has_role = |process: usize| self.processes[process].role == Some(role);
+        self.steps.retain(|step| {
+            !has_role(step.process) && !matches!(step.what, What::Message { to, .. } if has_role(to))
+        });
     }
 
     /// Moves the news of a process's death to when it is known to have happened, but not before its last step.

@@ -78,6 +78,22 @@ pub enum Request {
         /// Its name, or an alias.
         name: String,
     },
+    /// Cut these processes off from all others.
+    Partition {
+        /// Their names, or aliases.
+        names: Vec<String>,
+    },
+    /// Delay what a process sends to the others.
+    Delay {
+        /// Its name, or an alias.
+        name: String,
+        /// By how much; 0 ends it.
+        ms: u64,
+    },
+    /// End all network faults.
+    Heal,
+    /// Report the network faults.
+    Faults,
     /// Stop the whole cluster, and the launcher.
     Stop,
 }
@@ -99,6 +115,8 @@ impl Request {
 pub enum Response {
     /// The result of a status request.
     Status(ClusterStatus),
+    /// Each network fault in words, with the address of each process that it names.
+    Faults(Vec<(agora_net::HostPort, String)>),
     /// Success, with the name of the process.
     Done(String),
     /// Success, with a message for the user.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_admin::{Checksums, ClusterError, ClusterStatus, Condition, ProcessStatus};
+use agora_net::faults::{DELAY_MS_MAX, Faults};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
@@ -132,9 +133,37 @@ async fn execute(cluster: &Cluster, request: Request) -> Result<Response, Cluste
             }
             removed => removed.map(|removed| removed.name),
         },
+        Request::Partition { names } => {
+            let names = cluster.resolve_all(&names).await?;
+            return Ok(impair(cluster, |faults| faults.partition(names)).await);
+        }
+        Request::Delay { name, ms } => {
+            let (names, ms) = (cluster.resolve_all(&[name]).await?, ms.min(DELAY_MS_MAX));
+            return Ok(
+                impair(cluster, |faults| names.into_iter().for_each(|name| faults.delay(name, ms))).await
+            );
+        }
+        Request::Heal => return Ok(impair(cluster, |faults| *faults = Faults::default()).await),
+        Request::Faults => return Ok(Response::Faults(cluster.describe_faults())),
         Request::Stop => Ok(cluster.config().cluster.clone()),
     };
     done.map(Response::Done)
+}
+
+/// Responds with all the faults that hold afterwards.
+async fn impair(cluster: &Cluster, change: impl FnOnce(&mut Faults)) -> Response {
+    cluster.impair(change).await;
+    let mut lines = Vec::from_iter(cluster.faults().describe().into_iter().map(|(_, words)| words));
+    if lines.is_empty() {
+        lines.push("the network has no faults".into());
+    }
+    if cluster.local().len() < cluster.processes().len() {
+        lines.push(
+            "Processes obey only their own launcher: repeat this on the other machines, with these names."
+                .into(),
+        );
+    }
+    Response::Told(lines.join("\n"))
 }
 
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {

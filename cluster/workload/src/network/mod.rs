@@ -4,7 +4,8 @@
 //! affects that direction on all connections of a pair, whichever side opened them.
 //!
 //! As with TCP, bytes are never lost or reordered within a connection: a cut either holds them until it heals
-//! or breaks the connection. Message-level faults are injected by the customer nodes themselves.
+//! or breaks the connection. Unlike `agora_net::faults`, proxies need nothing of the processes: they also work with other
+//! builds, on the clients' links, and for faults of one direction or one connection.
 
 mod gray;
 mod proxy;

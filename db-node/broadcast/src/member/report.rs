@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Member;
+use crate::entry::Entry;
 use crate::ids::{Epoch, MemberId, RosterEntry, Slot};
 use crate::message::{Health, Reason};
 use crate::status::{CatchUp, LeftOut, Means, Outside, Standing, Status};
@@ -34,6 +35,15 @@ impl Member {
             outside: self.outside(),
             counters: self.counters,
         }
+    }
+
+    /// Up to `count` entries of the log from this slot on, or else its last ones. Each comes with whether it is known to be
+    /// the committed entry of its slot.
+    pub fn log_entries(&self, from: Option<Slot>, count: u64) -> impl Iterator<Item = (&Entry, bool)> {
+        let from = from.unwrap_or(Slot(self.log.last().next().0.saturating_sub(count)));
+        let from = from.max(self.log.base().slot.next()).0;
+        let entries = (from..from.saturating_add(count)).map_while(|slot| self.log.get(Slot(slot)));
+        entries.map(|entry| (entry, entry.sequence.slot <= self.acks.settled))
     }
 
     /// The accepted epoch. Unlike [`Member::status`], cheap enough to call after every step.

@@ -6,10 +6,12 @@ use agora_proto::raft::append_reply::Outcome;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use agora_runtime::recorder::Class::{Protocol, ReadRound, Routine};
-use agora_runtime::recorder::{Label, label};
+use agora_runtime::recorder::{self, Label, command_ids, label};
+use openraft::EntryPayload;
 
+use crate::log::change::position;
 use crate::rpc;
-use crate::types::NodeId;
+use crate::types::{Entry, NodeId};
 
 pub(crate) fn describe(payload: Payload<'_>) -> Option<Label> {
     let decode = |request: &bytes::Bytes| rpc::decode_request(request.clone()).ok()?.body;
@@ -36,11 +38,19 @@ fn request(request: &Request, lane: Lane) -> Label {
             };
             let committed =
                 append.leader_commit.map(|it| format!(", commit index {}", it.index)).unwrap_or_default();
-            label(class, "Append", format_args!(" {what} in term {}{committed}", term(append.vote)))
+            Label {
+                entries: recorder::entries(
+                    append.entries.iter().filter_map(|it| Some(position(it.log_id?.index))),
+                ),
+                ..label(class, "Append", format_args!(" {what} in term {}{committed}", term(append.vote)))
+            }
         }
         Request::PreVote(it) => label(Protocol, "PreVote", campaign(it)),
-        Request::Vote(it) => label(Protocol, "Vote", campaign(it)),
-        Request::Forward(it) => label(Protocol, "Forward", format_args!(" a batch of {}", it.commands.len())),
+        Request::Vote(it) => Label { era: term(it.vote), ..label(Protocol, "Vote", campaign(it)) },
+        Request::Forward(it) => Label {
+            commands: command_ids(&it.commands),
+            ..label(Protocol, "Forward", format_args!(" a batch of {}", it.commands.len()))
+        },
         Request::ReadIndex(_) => label(ReadRound, "ReadIndex", ""),
         Request::ConfirmLeader(it) => {
             label(ReadRound, "ConfirmLeader", format_args!(" of term {}", term(it.vote)))
@@ -57,11 +67,15 @@ fn request(request: &Request, lane: Lane) -> Label {
 fn reply(request: &Request, reply: Reply) -> Label {
     let asked = self::request(request, Lane::Control);
     let verdict = |is_granted| if is_granted { ": granted" } else { ": refused" }.to_owned();
+    let mut stored = 0;
     let (class, details) = match (request, reply) {
         (Request::Append(append), Reply::Append(reply)) => match reply.outcome {
             Some(Outcome::Conflict(_)) => (Protocol, ": the logs do not match".to_owned()),
             Some(Outcome::HigherVote(vote)) => (Protocol, format!(": term {} has begun", vote.term)),
-            _ => (asked.class(), entries(append).map(|it| format!(": stored {it}")).unwrap_or_default()),
+            _ => {
+                stored = asked.entries.map_or(0, |it| it.last);
+                (asked.class(), entries(append).map(|it| format!(": stored {it}")).unwrap_or_default())
+            }
         },
         (_, Reply::Vote(it)) => (Protocol, verdict(it.granted)),
         (_, Reply::PreVote(it)) => (Protocol, verdict(it.reply.is_some_and(|it| it.granted))),
@@ -72,7 +86,22 @@ fn reply(request: &Request, reply: Reply) -> Label {
         (_, Reply::Forward(it)) => (Protocol, format!(": {:?}", it.outcome())),
         _ => (asked.class(), String::new()),
     };
-    label(class, &(asked.kind + "Reply"), details)
+    Label { commands: asked.commands, stored, ..label(class, &(asked.kind + "Reply"), details) }
+}
+
+pub(crate) fn commit(entry: &Entry) -> Label {
+    let (index, era) = (entry.log_id.index, entry.log_id.leader_id.term);
+    let commands = match &entry.payload {
+        EntryPayload::Normal(batch) => command_ids(batch.commands.iter()),
+        EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
+    };
+    let entries = recorder::entries([position(index)].into_iter());
+    Label {
+        commands,
+        entries,
+        era,
+        ..label(Protocol, "Commit", format_args!(" entry {index} of term {era}"))
+    }
 }
 
 fn term(vote: Option<pb::Vote>) -> u64 {

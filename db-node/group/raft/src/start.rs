@@ -344,7 +344,7 @@ async fn assemble(
     let publisher = Publisher::new(links.clone(), path.clone(), sink.progress(), replica.clock().clone());
     let status = publisher.status();
     let (handle, commands, queries) = replica.handle(calls_max, &publisher, applied_index);
-    let handle = handle.with_controls(&publisher);
+    let handle = handle.with_controls(&publisher).with_log(crate::log::show::shown(&log));
     let report = StatusReport {
         view: view.clone(),
         log: log.clone(),

@@ -17,7 +17,6 @@ use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::runtime;
 use agora_machine::Timestamp;
 use agora_proto::raft as pb;
-use agora_runtime::recorder::{Class, label};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -168,10 +167,7 @@ impl StateMachineStore {
         for (entry, responder) in entries {
             let before = commands.len();
             self.progress.applied = Some(entry.log_id);
-            agora_runtime::recorder::local(Duration::ZERO, || {
-                let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
-                label(Class::Protocol, "Commit", format_args!(" entry {index} of term {term}"))
-            });
+            agora_runtime::recorder::local(Duration::ZERO, || crate::describe::commit(&entry));
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(batch) => {

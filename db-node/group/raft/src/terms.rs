@@ -66,7 +66,7 @@ impl Terms {
             (None, None) => format!("{} found no leader when it started", name(leader)),
         };
         let left_out = members.iter().filter(|member| member.votes).filter_map(|member| match member.seat {
-            id if cause == Some((id, Cause::Silent)) => Some((id, "silent".into())),
+            id if cause == Some((id, Cause::Silent)) => Some((id, "no response".into())),
             id => down.contains(&id).then(|| (id, "unreachable".into())),
         });
         (era.reason, era.left_out) = (Some(reason), left_out.collect());

@@ -112,6 +112,25 @@ pub trait Resize: Send + Sync {
     fn submit(&self, change: MembershipChange) -> BoxFuture<'_, Changed>;
 }
 
+/// An entry of a member's own log, for an operator to look at.
+#[derive(Clone, Debug)]
+pub struct Logged {
+    /// Raft's index, or the slot.
+    pub index: u64,
+    /// The term, or the epoch's counter.
+    pub term: u64,
+    /// Whether this member knows that it is committed.
+    pub is_committed: bool,
+    pub commands: Vec<Bytes>,
+    pub changes_members: bool,
+}
+
+/// A protocol's way to show its log.
+pub trait ReadLog: Send + Sync {
+    /// Up to `count` consecutive entries from this index on, or else the last ones.
+    fn read_log(&self, from: Option<u64>, count: u64) -> BoxFuture<'_, Result<Vec<Logged>, String>>;
+}
+
 /// The files of a member's state. `pace` is called between steps: it may sleep, or return false to cancel the work.
 pub trait Stores: Send + Sync {
     /// An estimate of a snapshot's size, or 0 before the first. Blocks to renew it if the state may have grown from a
@@ -154,6 +173,7 @@ pub struct GroupHandle {
     news: News,
     snapshot: Option<TakeSnapshot>,
     resize: Option<Arc<dyn Resize>>,
+    log: Option<Arc<dyn ReadLog>>,
 }
 
 impl GroupHandle {
@@ -184,6 +204,7 @@ impl GroupHandle {
             news: News::default(),
             snapshot: None,
             resize: None,
+            log: None,
         }
     }
 
@@ -199,6 +220,15 @@ impl GroupHandle {
 
     pub fn with_resize(self, resize: Arc<dyn Resize>) -> Self {
         GroupHandle { resize: Some(resize), ..self }
+    }
+
+    pub fn with_log(self, log: Arc<dyn ReadLog>) -> Self {
+        GroupHandle { log: Some(log), ..self }
+    }
+
+    /// See [`ReadLog::read_log`].
+    pub async fn read_log(&self, from: Option<u64>, count: u64) -> Result<Vec<Logged>, String> {
+        self.log.as_ref().ok_or("it has not loaded its log")?.read_log(from, count).await
     }
 
     /// Shares the alarms, the retention and the progress of a snapshot with the protocol.

@@ -1,9 +1,13 @@
-//! Labels for traces. They name a request by its id, and leave out its commands.
+//! The protocol as traces and operators see it. A label names a request by its id, and leaves out its commands.
 
-use agora_broadcast::{Body, Delivery, describe};
+use std::sync::Arc;
+
+use agora_broadcast::{Body, Delivery, Entry, Request, describe};
+use agora_group_replica::handle::Logged;
 use agora_group_replica::peer::Payload;
 use agora_proto::broadcast as pb;
-use agora_runtime::recorder::{Class, Label, label};
+use agora_proto::trace::label::Missing;
+use agora_runtime::recorder::{Class, Label, command_ids, entries, label};
 use bytes::Bytes;
 use prost::Message;
 
@@ -38,12 +42,50 @@ fn frame(bytes: Bytes) -> Option<Label> {
     };
     let line = describe::message(&message, |request| request.id.to_string());
     let (kind, details) = line.split_at(line.find(' ').unwrap_or(line.len()));
-    Some(label(class, kind, details))
+    let (mut ids, envelope) = (label(class, kind, details), message.envelope);
+    (ids.stored, ids.requested) = (envelope.acknowledged.0, envelope.sent);
+    match &message.body {
+        Body::Requests(requests) => ids.commands = commands(requests),
+        Body::Sequence { sequence, requests } => {
+            (ids.commands, ids.entries) = (commands(requests), entries([sequence.slot.0].into_iter()));
+        }
+        Body::Entries { entries: sent, .. } => {
+            ids.entries = entries(sent.iter().map(|it| it.sequence.slot.0))
+        }
+        Body::AskEntries { from, .. } => ids.missing = Some(Missing::Entry(from.0)),
+        Body::AskRequests { from, .. } => ids.missing = Some(Missing::Request(*from)),
+        Body::Heartbeat { .. } => {
+            let end = ids.summary.find(" [").unwrap_or(ids.summary.len());
+            ids.summary.insert_str(end, &format!(", last request #{}", envelope.sent));
+        }
+        Body::StartEpoch { epoch, .. } => ids.era = epoch.counter,
+        _ => {}
+    }
+    Some(ids)
+}
+
+fn commands(requests: &[Arc<Request>]) -> Vec<u64> {
+    command_ids(requests.iter().flat_map(|request| &request.commands))
 }
 
 pub(crate) fn commit(Delivery { slot, epoch, requests, change, .. }: &Delivery) -> Label {
     let parts =
         requests.iter().map(|request| request.id.to_string()).chain(change.map(describe::list_change));
     let parts = Vec::from_iter(parts).join(", ");
-    label(Class::Protocol, "Commit", format_args!(" slot {slot} of epoch {epoch}: {parts}"))
+    Label {
+        commands: commands(requests),
+        entries: entries([slot.0].into_iter()),
+        era: epoch.counter,
+        ..label(Class::Protocol, "Commit", format_args!(" slot {slot} of epoch {epoch}: {parts}"))
+    }
+}
+
+pub(crate) fn logged((Entry { sequence, bodies }, is_committed): (&Entry, bool)) -> Logged {
+    Logged {
+        index: sequence.slot.0,
+        term: sequence.epoch.counter,
+        is_committed,
+        commands: bodies.iter().flat_map(|request| request.commands.clone()).collect(),
+        changes_members: sequence.change.is_some(),
+    }
 }

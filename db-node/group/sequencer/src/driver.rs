@@ -265,6 +265,10 @@ impl Driver {
                 let _ = answer.send(Tracker::request(&mut self.member, request));
                 self.step(Input::Tick);
             }
+            Event::ReadLog { from, count, answer } => {
+                // The caller may have given up.
+                let _ = answer.send(self.member.log_entries(from, count).map(describe::logged).collect());
+            }
             Event::GroupExists { is_file_stale: true } => self.member.defer_bootstrap(Duration::MAX),
             Event::GroupExists { is_file_stale: false } => {
                 self.member.defer_bootstrap(self.clock.now().monotonic + GROUP_EVIDENCE);

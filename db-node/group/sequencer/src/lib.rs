@@ -9,7 +9,7 @@
 //! | `persist`, `records`, `restore` | writing, encoding and replaying the WAL |
 //! | `applier`, `reader`, `inline` | threads that apply slots and answer queries; the fast path past them |
 //! | `state_sync`, `maintenance` | periodic fsync of the state; maintenance commands |
-//! | `inbox`, `outbox`, `wire`, `describe`, `faults` | messages, their encoding, their lines in traces, and fault injection |
+//! | `inbox`, `outbox`, `wire`, `describe` | messages, their encoding, and their lines in traces |
 //! | `handshake`, `address_book` | peer admission; addresses of moved members |
 //! | `resizer`, `membership` | adding and removing members; their names and addresses |
 //! | `donor`, `fetcher` | snapshots for a member that is behind the log |
@@ -29,7 +29,6 @@ mod donor;
 mod driver;
 mod event;
 mod fatal;
-mod faults;
 mod fetcher;
 #[cfg(any(test, fuzzing))]
 mod fuzz;
@@ -56,7 +55,7 @@ mod status_report;
 #[path = "../../tests/support/mod.rs"]
 mod support;
 mod wire;
-pub use faults::LinkFaults;
+pub use agora_net::faults::LinkFaults;
 #[cfg(fuzzing)]
 pub use fuzz::fuzz_broadcast;
 pub use recovery::{bootstrap, recover};

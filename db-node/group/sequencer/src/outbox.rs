@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use agora_broadcast::{Body, Config, MemberId, Message};
 use agora_group_replica::peer::{Lane, Links, Payload};
 use agora_group_replica::runtime;
+use agora_net::faults::{Injector, LinkFaults};
 use agora_proto::broadcast as pb;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Semaphore;
 
-use crate::faults::{Injector, LinkFaults};
 use crate::wire;
 
 /// Retransmitted bytes in flight to one peer; a larger message goes alone. NACKs repeat faster than a slow link delivers, so
@@ -48,7 +48,7 @@ impl Outbox {
         let peer = |member| {
             let window = Arc::new(Semaphore::new(RETRANSMIT_WINDOW_BYTES as usize));
             let peer = Peer { links: links.clone(), member, window, dropped: AtomicU64::new(0) };
-            (Arc::new(peer), Injector::new(faults.clone(), me, member))
+            (Arc::new(peer), Injector::new(*faults, me, member))
         };
         Outbox {
             peers: (0..usize::from(Config::MOST_MEMBERS)).map(peer).collect(),
@@ -82,18 +82,18 @@ impl Outbox {
     fn send_frame(&mut self, member: usize, route: Route, message: &Message, frame: &Bytes) {
         // A multicast lists this member too.
         let Some((peer, injector)) = self.peers.get_mut(member).filter(|_| member != self.me) else { return };
-        let lose = || peer.links.dropped(member, Payload::Message(frame), "simulated loss");
-        if agora_runtime::recorder::loss::takes(|| matches!(message.body, Body::Sequence { .. })) {
-            return lose();
-        }
         if !injector.is_active() {
             return peer.send(route, frame.clone());
         }
-        let mut copies = injector.next().peekable();
+        let mut copies = injector.copies(lane(message) == Lane::Bulk).peekable();
         if copies.peek().is_none() {
-            lose();
+            peer.links.dropped(member, Payload::Message(frame), "simulated loss");
         }
         for delay in copies {
+            if delay.is_zero() {
+                peer.send(route, frame.clone());
+                continue;
+            }
             let Ok(permit) = Arc::clone(&self.delayed).try_acquire_owned() else { return };
             let (peer, frame) = (Arc::clone(peer), frame.clone());
             runtime::spawn(async move {

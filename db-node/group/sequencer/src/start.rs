@@ -12,6 +12,7 @@ use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::snapshot::Sink;
 use agora_group_replica::status::Publisher;
 use agora_group_replica::wal::Writer;
+use agora_net::faults::LinkFaults;
 use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -21,8 +22,8 @@ use crate::applied::Applied;
 use crate::applier::{self, ApplyLock};
 use crate::donor::Donor;
 use crate::driver::{Clock, Driver, Inputs, Sinks};
+use crate::event::LogReader;
 use crate::fatal::Fatal;
-use crate::faults::LinkFaults;
 use crate::fetcher::Fetcher;
 use crate::handshake::Members;
 use crate::inbox::Inbox;
@@ -157,7 +158,7 @@ pub fn start(
     let publisher = Publisher::new(links.clone(), path, sink.progress(), replica.clock().clone());
     let (group, commands, queries) =
         replica.handle(options.calls_max, &publisher, |position| position::slot(position).0);
-    let group = group.with_controls(&publisher);
+    let group = group.with_controls(&publisher).with_log(Arc::new(LogReader(events_in.clone())));
     let status = StatusReport::new(view.clone(), address_book.clone(), publisher);
     let (snapshots, wanted) = mpsc::channel(1);
     let fetcher = Fetcher { links: links.clone(), sink, applier: applier.clone(), events: events_in.clone() };

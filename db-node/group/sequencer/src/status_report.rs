@@ -177,7 +177,7 @@ impl StatusReport {
             Reason::DiskLost { member, .. } => {
                 format!("{} came back with a new disk", self.name(*member))
             }
-            Reason::Silent { member } => format!("{} is silent", self.name(*member)),
+            Reason::Silent { member } => format!("{} stopped responding", self.name(*member)),
             Reason::HoldsUpSlot { member, slot } => format!("{} stalls slot {slot}", self.name(*member)),
             Reason::Slow { member } => format!("{} takes its turns late", self.name(*member)),
             Reason::Unhealthy { member } => format!("{} is not healthy", self.name(*member)),
@@ -244,7 +244,7 @@ fn voting_disks(list: &MemberList) -> impl Iterator<Item = Option<DiskId>> {
 
 fn left_out(cause: LeftOut, epoch_reason: Option<Reason>) -> &'static str {
     match (cause, epoch_reason) {
-        (LeftOut::Silent, _) | (LeftOut::Blamed, Some(Reason::Silent { .. })) => "silent",
+        (LeftOut::Silent, _) | (LeftOut::Blamed, Some(Reason::Silent { .. })) => "no response",
         (LeftOut::Learner, _) | (LeftOut::Blamed, Some(Reason::DiskLost { .. })) => {
             "new disk, not a voter yet"
         }

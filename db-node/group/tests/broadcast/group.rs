@@ -174,7 +174,7 @@ impl Group {
         };
         let settings = agora_group::BroadcastSettings {
             moves: self.moves.clone(),
-            faults: self.faults.clone(),
+            faults: self.faults,
             bounds: self.bounds.clone(),
         };
         let (handle, service, running) =

@@ -67,7 +67,7 @@ async fn the_group_tolerates_loss_duplication_and_delay() {
     let seed =
         std::env::var("AGORA_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     println!("AGORA_SEED={seed}");
-    let faults = LinkFaults { loss: 0.2, duplication: 0.1, delay_max: Duration::from_millis(3), seed };
+    let faults = LinkFaults { loss: 0.2, duplication: 0.1, delay_ms_max: 3, seed };
     let group = Group::start_with(5, faults, Bounds::default()).await;
     busy_clients(&group, 10, 10).await;
     assert_eq!(group.value(4, "shared").await, 100);

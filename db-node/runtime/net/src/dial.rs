@@ -16,6 +16,7 @@ use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::{self, Endpoint, Uri};
 use tower::util::BoxService;
 
+use crate::faults::{self, Direction, Wire};
 use crate::revocable::Peer;
 use crate::trust::Side;
 use crate::verifier::Verifier;
@@ -118,8 +119,11 @@ impl Dialer {
     async fn dial(self, uri: Uri) -> io::Result<TokioIo<Stream>> {
         let authority = uri.authority().map_or("", |authority| authority.as_str());
         let address: HostPort = authority.parse().map_err(io::Error::other)?;
+        let link = address.to_string();
+        faults::cross(&link, Direction::Out).await;
         let tcp = connect(&address).await?;
         tcp.set_nodelay(true)?;
+        let tcp = Wire::new(tcp, link);
         let Some(verifier) = self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
         let server = Peer::expect(Side::Server, &verifier.credentials);
         let config = std::sync::Arc::new(verifier.config(b"h2").map_err(io::Error::other)?);

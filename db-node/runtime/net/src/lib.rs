@@ -1,4 +1,4 @@
-//! How the processes of a cluster reach each other: host names, dialing, listening, TLS and who may call.
+//! How the processes of a cluster reach each other: host names, dialing, listening, TLS, who may call, and faults on purpose.
 //!
 //! It knows neither the cluster file nor the application protocols. It is separate from `agora-runtime` so
 //! that a library can dial without imposing that crate's allocator.
@@ -8,6 +8,7 @@ mod caller;
 mod certificate;
 mod credentials;
 mod dial;
+pub mod faults;
 pub mod grpc;
 mod guard;
 mod hedge;

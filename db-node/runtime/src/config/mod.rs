@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use frontends::{Accounts, Shop};
 pub use members::Membership;
 pub use network::{Http, Network, Tls};
-pub use settings::{Admission, History, Links, Log, LogStore, Repair, Timing};
+pub use settings::{Admission, History, Log, LogStore, Repair, Timing};
 
 const FILE_MEBIBYTES: u64 = 1;
 /// The launcher's subdirectories of the data directory: for its lock and socket, and for process output.
@@ -46,7 +46,7 @@ pub struct ClusterConfig {
     pub financial: Financial,
     /// Fault injection between customer nodes. Off by default.
     #[serde(default)]
-    pub links: Links,
+    pub links: agora_net::faults::LinkFaults,
     /// Admission control.
     #[serde(default)]
     pub admission: Admission,
@@ -229,7 +229,7 @@ pub enum ClusterFileError {
         /// The file.
         path: PathBuf,
         /// The position and the cause.
-        error: Box<toml::de::Error>,
+        error: ParseError,
     },
     /// It parses but fails validation.
     #[error("invalid cluster file: {0}")]
@@ -262,6 +262,14 @@ pub enum ClusterFileError {
     },
 }
 
+/// Where and why a cluster file is malformed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ParseError(String);
+
+/// An error quotes the file's line, and perhaps a key or a value of it. Room for the longest list of expected keys.
+const ERROR_LINE_CHARS_MAX: usize = 400;
+
 impl ClusterConfig {
     /// The standard cluster: 5 customer nodes, 5 product nodes, 4 frontends of each kind and the financial
     /// service. Calls `address` once per process.
@@ -284,7 +292,7 @@ impl ClusterConfig {
         let text = crate::read_text_file(path, FILE_MEBIBYTES)
             .map_err(|error| ClusterFileError::Read { path: path.to_owned(), error })?;
         let file = ClusterConfig::parse_toml(&text)
-            .map_err(|error| ClusterFileError::Parse { path: path.to_owned(), error: Box::new(error) })?;
+            .map_err(|error| ClusterFileError::Parse { path: path.to_owned(), error })?;
         file.validate()?;
         Ok(file)
     }
@@ -293,8 +301,14 @@ impl ClusterConfig {
     ///
     /// # Errors
     /// It is malformed.
-    pub fn parse_toml(text: &str) -> Result<Self, toml::de::Error> {
-        toml::from_str(text)
+    pub fn parse_toml(text: &str) -> Result<Self, ParseError> {
+        toml::from_str(text).map_err(|error| {
+            let cut = |line: &str| match line.char_indices().nth(ERROR_LINE_CHARS_MAX) {
+                Some((end, _)) => format!("{}…", line[..end].trim_end()),
+                None => line.to_owned(),
+            };
+            ParseError(Vec::from_iter(error.to_string().lines().map(cut)).join("\n"))
+        })
     }
 
     /// Checks the constraints that parsing does not.
@@ -353,7 +367,7 @@ impl ClusterConfig {
         share("financial.approval_rate", self.financial.approval_rate, 1.0)?;
         share("links.loss", self.links.loss, 0.9)?;
         share("links.duplication", self.links.duplication, 1.0)?;
-        if self.links.delay_ms_max > 60_000 {
+        if self.links.delay_ms_max > agora_net::faults::DELAY_MS_MAX {
             return invalid("`links.delay_ms_max` must be at most 60000".into());
         }
         if self.log.keep_slots == 0 || !(1..=4096).contains(&self.log.keep_mebibytes) {
@@ -478,5 +492,18 @@ pub(crate) mod tests {
         let error = cluster().find(Role::Buyer, "buyer-9").unwrap_err().to_string();
         assert!(error.contains("buyer-1, buyer-2"), "{error}");
         assert_eq!(cluster().find(Role::Buyer, "buyer-2").unwrap().0, 1);
+    }
+
+    #[test]
+    fn an_error_names_its_place_and_cause_however_long_the_line_is() {
+        let long = "é".repeat(1 << 19);
+        for (line, cause) in
+            [(format!("{long:?} = 1"), "unknown field"), (format!("cluster = \"{long}"), "string")]
+        {
+            let error = ClusterConfig::parse_toml(&format!("\n{line}")).unwrap_err().to_string();
+            assert!(error.contains("line 2") && error.contains(cause) && error.len() < 3_000, "{error}");
+        }
+        let typo = ClusterConfig::parse_toml("clutser = 1").unwrap_err().to_string();
+        assert!(typo.contains("clutser = 1") && !typo.contains('…'), "{typo}");
     }
 }

@@ -1,26 +1,6 @@
-//! The cluster file's `[links]`, `[admission]`, `[log]`, `[history]`, `[repair]` and `[timing]`.
+//! The cluster file's `[admission]`, `[log]`, `[history]`, `[repair]` and `[timing]`.
 
 use serde::{Deserialize, Serialize};
-
-/// Faults that each customer node injects into its messages to peers.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Links {
-    /// The share of messages that are lost, 0 to 0.9.
-    pub loss: f64,
-    /// The share of messages that are sent twice, 0 to 1.
-    pub duplication: f64,
-    /// Maximum random delay of a message, which also reorders messages.
-    pub delay_ms_max: u64,
-    /// Seeds the faults.
-    pub seed: u64,
-}
-
-impl Default for Links {
-    fn default() -> Self {
-        Links { loss: 0.0, duplication: 0.0, delay_ms_max: 0, seed: 1 }
-    }
-}
 
 /// Upper bound of the in-flight limits.
 const COUNT_MAX: usize = 1_000_000;

@@ -2,14 +2,12 @@
 
 use agora_net::grpc::{Diverted, Grpc};
 use agora_net::{CertRole, Guard, Proof};
-use agora_proto::trace::lose_request::What;
 use agora_proto::trace::recorder_server::{Recorder, RecorderServer};
-use agora_proto::trace::{Batch, FollowRequest, LoseReply, LoseRequest, MetricsReply, MetricsRequest};
+use agora_proto::trace::{Batch, FollowRequest, MetricsReply, MetricsRequest};
 use futures::stream::{self, BoxStream, StreamExt};
 use tonic::{Request, Response, Status};
 
 use crate::recorder::followers::{FOLLOWERS_MAX, Follower};
-use crate::recorder::loss::{self, PERCENT_MAX};
 
 /// The service of this process's recorder.
 pub fn service() -> RecorderServer<impl Recorder> {
@@ -28,15 +26,6 @@ impl Recorder for Service {
             .ok_or_else(|| Status::resource_exhausted(format!("{FOLLOWERS_MAX} others are tracing it")))?;
         let batches = stream::unfold(follower, async |follower| Some((follower.next().await, follower)));
         Ok(Response::new(stream::iter([greeting]).chain(batches).map(Ok).boxed()))
-    }
-
-    async fn lose(&self, request: Request<LoseRequest>) -> Result<Response<LoseReply>, Status> {
-        let what = request.into_inner().what;
-        if matches!(what, Some(What::Percent(percent)) if percent > PERCENT_MAX) {
-            return Err(Status::invalid_argument(format!("the most loss is {PERCENT_MAX} %")));
-        }
-        loss::request(what.filter(|what| !matches!(what, What::Percent(0) | What::NextSequence(false))));
-        Ok(Response::new(LoseReply::default()))
     }
 
     async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {

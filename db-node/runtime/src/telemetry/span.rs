@@ -12,6 +12,8 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracer;
 use parking_lot::RwLock;
 
+use crate::recorder::calls::Serving;
+
 /// The HTTP header.
 pub const TRACEPARENT: &str = "traceparent";
 
@@ -73,9 +75,9 @@ impl Span {
         }
     }
 
-    /// Makes this the parent of the calls that `work` makes.
-    pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
-        work.with_context(self.0.as_deref().cloned().unwrap_or_default())
+    /// Makes this span, and the call that the recorder knows, the parents of the calls that `work` makes.
+    pub fn scope<F: Future>(&self, call: &Serving, work: F) -> impl Future<Output = F::Output> + use<F> {
+        work.with_context(call.within(self.0.as_deref().cloned().unwrap_or_default()))
     }
 }
 

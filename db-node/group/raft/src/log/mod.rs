@@ -2,6 +2,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod change;
+pub(crate) mod show;
 pub(crate) mod store;
 #[cfg(test)]
 mod store_tests;

@@ -18,7 +18,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agora_group_replica::runtime;
@@ -46,6 +46,14 @@ pub struct LogStore {
     inner: Arc<Inner>,
     /// The simulator lowers it from `READ_BYTES`, so that its short logs still span several messages.
     pub message_bytes: usize,
+}
+
+pub(super) struct WeakLogStore(Weak<Inner>);
+
+impl WeakLogStore {
+    pub(super) fn upgrade(&self) -> Option<LogStore> {
+        Some(LogStore { inner: self.0.upgrade()?, message_bytes: READ_BYTES })
+    }
 }
 
 #[derive(Debug)]
@@ -104,6 +112,10 @@ impl LogStore {
             purging: Arc::default(),
         };
         Ok(LogStore { inner: Arc::new(inner), message_bytes: READ_BYTES })
+    }
+
+    pub(super) fn downgrade(&self) -> WeakLogStore {
+        WeakLogStore(Arc::downgrade(&self.inner))
     }
 
     /// First and last index in the log, and the last that is known to be committed; 0 if none.

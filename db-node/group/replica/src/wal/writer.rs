@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use agora_runtime::recorder::{Class, Label, label};
+use agora_runtime::recorder::{Class, Label, entries, label};
 use agora_storage::{LogBatch, StorageError};
 
 use super::batch::{Batch, Outcome, Queue, Write};
@@ -92,7 +92,10 @@ fn describe(batch: &LogBatch) -> Label {
     let parts: Vec<String> = truncated.into_iter().chain(appended).chain(keys.map(Into::into)).collect();
     match parts.is_empty() {
         true => label(Class::Routine, "Fsync", " of bookkeeping"),
-        false => label(Class::Protocol, "Fsync", format_args!(" of {}", parts.join(", "))),
+        false => Label {
+            entries: entries(batch.append.iter().map(|(position, _)| *position)),
+            ..label(Class::Protocol, "Fsync", format_args!(" of {}", parts.join(", ")))
+        },
     }
 }
 
