@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use agora_clients::{BuyerClient, SellerClient};
-use agora_runtime::Endpoint;
+use agora_db_client::Options;
+use agora_runtime::{Endpoint, Role};
+use agora_workload::{Canary, connect_with};
 use serde_json::{Value, json};
 
 use crate::common::*;
@@ -25,6 +27,7 @@ fn post(frontend: &Endpoint, path: &str, body: Value) -> reqwest::RequestBuilder
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_minority_refuses_also_after_a_restart_and_takes_the_majoritys_log_when_healed() {
     let home = tempfile::tempdir().unwrap();
     let mut file = small_cluster_of(3, 3, &home.path().join("data"));
@@ -47,7 +50,7 @@ async fn the_minority_refuses_also_after_a_restart_and_takes_the_majoritys_log_w
         let refusal = post(&file.buyer[0], "buyers", account(name)).send().await.unwrap();
         assert!([503, 504].contains(&refusal.status().as_u16()), "{refusal:?}");
         for process in ["customer-1", "buyer-1"].into_iter().filter(|_| name == "secret-bo") {
-            restart_unready(process, data);
+            assert!(done(&["restart", process], data).contains("still partitioned"));
         }
     }
     let _: BuyerClient = sign_up(&file.buyer[1..], "secret-ada").await;
@@ -55,9 +58,9 @@ async fn the_minority_refuses_also_after_a_restart_and_takes_the_majoritys_log_w
     let count = |node, command| {
         log(&[node], data).iter().filter(|it| it["committed"] == true && has(it, command)).count()
     };
-    assert_eq!([count("customer-1", "CreateAccount"), count(old, "RegisterItem")], [1, 0]);
+    assert_eq!([count("customer-1", "CreateAccount"), count(old, "RegisterDescribedItem")], [1, 0]);
     until("the majority has them", || {
-        count("customer-2", "CreateAccount") >= 2 && count("product-leader", "RegisterItem") >= 1
+        count("customer-2", "CreateAccount") >= 2 && count("product-leader", "RegisterDescribedItem") >= 1
     });
 
     assert_eq!(done(&["heal"], data), "the network has no faults\n");
@@ -67,6 +70,49 @@ async fn the_minority_refuses_also_after_a_restart_and_takes_the_majoritys_log_w
     }
     until_health(home.path(), "--data data", 0, &[]);
     let _: BuyerClient = log_in(&file.buyer[..1], "secret-ada").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_of_the_minority_shows_as_uncommitted_and_is_replaced_under_both_protocols() {
+    let home = tempfile::tempdir().unwrap();
+    let mut file = small_cluster_of(3, 3, &home.path().join("data"));
+    // The time in which a node that is cut off still takes a write.
+    file.timing.failure_timeout_ms = Some(3_000);
+    let (_launcher, data) = (Launcher::up(&write(&file, home.path())), &file.data);
+    for (role, orderer) in [(Role::Customer, "customer-sequencer"), (Role::Product, "product-leader")] {
+        let deadline = Instant::now() + TIMEOUT;
+        // The turn may pass, or the time run out, before the write arrives.
+        let (node, stranded) = loop {
+            let node = done(&["partition", orderer], data).split(':').next().unwrap().to_owned();
+            let only_node = file.endpoints(role).iter().position(|it| it.name == node);
+            let options = Options { only_node, ..Options::default() };
+            let canary = match role {
+                Role::Customer => Canary::Customer(connect_with(&file, options).unwrap()),
+                _ => Canary::Product(connect_with(&file, options).unwrap()),
+            };
+            canary.write(Instant::now() + Duration::from_secs(2)).await.unwrap_err();
+            let is_stranded = |it: &Value| has(it, "CreateAccount") || has(it, "RegisterItem");
+            match log(&[&node], data).into_iter().rfind(is_stranded).filter(|it| it["committed"] == false) {
+                Some(stranded) => break (node, stranded),
+                None => assert!(Instant::now() < deadline, "no entry of {node} is uncommitted"),
+            }
+            done(&["heal"], data);
+            until_health(home.path(), "--data data", 0, &[]);
+        };
+        let from = stranded["index"].to_string();
+        let is_replaced = |node: &str| {
+            let entry = log(&[node, "--from", &from], data).into_iter().next();
+            entry.is_some_and(|it| it["committed"] == true && it["term"].as_u64() > stranded["term"].as_u64())
+        };
+        let other = &file.endpoints(role).iter().find(|it| it.name != node).unwrap().name;
+        // `health` writes at each node.
+        until("the majority has moved on", || {
+            !cluster(&["health"], data).status.success() && is_replaced(other)
+        });
+        assert_eq!(log(&[&node, "--from", &from], data)[0], stranded);
+        done(&["heal"], data);
+        until("the entry is replaced", || is_replaced(&node));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -94,7 +94,7 @@ fn parse_disk(line: &str) -> Option<u64> {
     (!is_partition && !is_virtual).then_some(sectors * SECTOR_BYTES)
 }
 
-/// The time of all CPUs since boot, and the part that the hypervisor gave to other guests.
+/// The time since boot of the CPUs that this thread may use, and the part that the hypervisor gave to other guests.
 ///
 /// Steal time is the measurable part of the noise: 20 % of it doubles the latency of a call that needs
 /// several wake-ups in a row.
@@ -107,16 +107,19 @@ pub struct Ticks {
 
 impl Ticks {
     pub fn now() -> Option<Ticks> {
-        Ticks::read(&read_to_string("/proc/stat").ok()?)
+        Ticks::read(&read_to_string("/proc/stat").ok()?, &agora_launcher::Cores::allowed()?)
     }
 
-    fn read(stat: &str) -> Option<Ticks> {
-        let columns = stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace().take(STEAL_COLUMN + 1);
-        let ticks: Vec<u64> = columns.map(|column| column.parse().ok()).collect::<Option<_>>()?;
-        Some(Ticks {
-            all: ticks.iter().sum(),
-            busy: ticks.iter().take(BUSY_COLUMNS).sum(),
-            stolen: *ticks.get(STEAL_COLUMN)?,
+    fn read(stat: &str, cpus: &[usize]) -> Option<Ticks> {
+        cpus.iter().try_fold(Ticks { all: 0, busy: 0, stolen: 0 }, |sum, cpu| {
+            let line = stat.lines().find_map(|line| line.strip_prefix(&format!("cpu{cpu} ")))?;
+            let columns = line.split_whitespace().take(STEAL_COLUMN + 1);
+            let ticks: Vec<u64> = columns.map(|column| column.parse().ok()).collect::<Option<_>>()?;
+            Some(Ticks {
+                all: sum.all + ticks.iter().sum::<u64>(),
+                busy: sum.busy + ticks.iter().take(BUSY_COLUMNS).sum::<u64>(),
+                stolen: sum.stolen + ticks.get(STEAL_COLUMN)?,
+            })
         })
     }
 }
@@ -127,7 +130,7 @@ pub fn steal_percent(before: Option<Ticks>, after: Option<Ticks>) -> Option<f64>
     percent(after.stolen.checked_sub(before.stolen)?, before, after)
 }
 
-/// The share of all CPUs that other processes took between two readings, in which ours took `own`.
+/// The share of those CPUs that other processes took between two readings, in which ours took `own`.
 pub fn others_percent(before: Option<Ticks>, after: Option<Ticks>, own: Duration) -> Option<f64> {
     let (before, after) = (before?, after?);
     let busy = after.busy.checked_sub(before.busy)?;
@@ -147,9 +150,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steal_is_a_share_of_all_ticks_without_guest_time() {
-        let before = Ticks::read("cpu  10 0 10 70 0 0 0 10 5 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n");
-        let after = Ticks::read("cpu  60 0 60 145 0 0 0 35 50 0\n");
+    fn steal_is_a_share_of_the_allowed_cpus_ticks_without_guest_time() {
+        let before = Ticks::read(
+            "cpu  9\ncpu0 10 0 10 20 0 0 0 10 5 0\ncpu1 1 1 1 1 1 1 1 1\ncpu10 0 0 0 50 0 0 0 0\n",
+            &[0, 10],
+        );
+        let after = Ticks::read(
+            "cpu  9\ncpu0 60 0 10 45 0 0 0 35 50 0\ncpu1 9 9 9 9 9 9 9 9\ncpu10 0 0 50 100 0 0 0 0\n",
+            &[0, 10],
+        );
         assert_eq!(steal_percent(before, after), Some(12.5));
         let others = |own_ms| others_percent(before, after, Duration::from_millis(own_ms));
         assert_eq!([0, 400, 2_000].map(others), [Some(50.0), Some(30.0), Some(0.0)]);
@@ -157,7 +166,7 @@ mod tests {
             (steal_percent(after, before), steal_percent(before, before), steal_percent(None, after)),
             (None, None, None)
         );
-        assert_eq!((Ticks::read("cpu  1 2 3 4\n"), Ticks::read("")), (None, None));
+        assert_eq!((Ticks::read("cpu0 1 2 3 4\n", &[0]), Ticks::read("", &[0])), (None, None));
     }
 
     #[test]

@@ -309,6 +309,7 @@ impl Cluster {
 
     pub(crate) fn exclude(&self, name: &str) {
         self.inner.processes.write().retain(|process| process.spec.name != name);
+        self.send_orders(|faults| faults.forget(name));
         self.inner.changes.send_replace(());
     }
 

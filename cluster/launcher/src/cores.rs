@@ -7,6 +7,11 @@ use std::io;
 pub struct Cores(Vec<usize>);
 
 impl Cores {
+    /// The numbers of the CPUs that this thread may use, if the system says.
+    pub fn allowed() -> Option<Vec<usize>> {
+        system::get().ok()
+    }
+
     /// Splits this thread's CPUs into two disjoint halves; the first gets the odd one. `None` with a single
     /// CPU, or without affinity support.
     pub fn halves() -> Option<[Cores; 2]> {

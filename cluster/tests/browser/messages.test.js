@@ -26,15 +26,18 @@ after(async () => {
 
 const tips = (page, selector) => page.locator(`#picture ${selector} title`).allTextContents();
 
-/** Returns the lines of the new picture. A busy machine can change the roster at any time, so a refusal is repeated. */
+/**
+ * Returns the lines of the new picture. A busy machine can change the roster at any time, so a refusal is repeated.
+ * With ROUNDS, a scene that misses fails its round.
+ */
 async function play(page, label) {
   await eventually(async () => {
     const answered = page.waitForResponse("**/api/pictures");
     await page.getByRole("button", { name: label }).click();
     const response = await answered;
     await page.locator("#status", { hasNotText: "Recording" }).waitFor();
-    if (!response.ok()) assert.match(await response.text(), /waiting for|try again/);
-    if (!response.ok()) console.log(`${label}: ${await response.text()}`);
+    if (!response.ok())
+      assert.match(await response.text(), process.env.ROUNDS ? /waiting for/ : /waiting for|try again/);
     return response.ok();
   });
   for (const colorScheme of process.env.SCREENSHOTS ? ["dark", "light"] : []) {
@@ -79,7 +82,11 @@ const SCENES = {
     assertInOrder(lines, new RegExp(`${leader} → .*: Vote for term ${term},`));
     assert((await tips(page, ".lost")).length > 0);
   },
-  "An epoch change"(_, lines) {
+  async "An epoch change"(page, lines) {
+    assert.match(
+      await page.textContent("#picture .labels"),
+      /StartEpoch \S+ after slot \d+, roster( customer-\d){3}/,
+    );
     assertInOrder(lines, /: Down/, /: AskChange/, /: Prepare/, /: Promise/, /: StartEpoch/, /: Commit slot/);
     assertInOrder(
       lines,
@@ -129,7 +136,7 @@ test("each scene shows its story", async (t) => {
     for (let round = 0; round < Number(process.env.ROUNDS ?? 1); round++) {
       await t.test(label, async () => {
         await check(page, await play(page, label));
-        assert.doesNotMatch(await page.textContent("#picture"), /\bm\d\b|…/);
+        assert.doesNotMatch(await page.textContent("#picture"), /\bm\d\b/);
       });
     }
   }

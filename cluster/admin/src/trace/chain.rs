@@ -111,12 +111,14 @@ impl Trace {
             chain.push(self.before(decisive, call, is_fsync).pop()?);
         }
 
-        // A member needs the entry and its command, and has each from the first message of a kind that carried it.
-        let is_call = |it: &Step| it.key == steps[call].key;
-        let carries =
-            |it: &Step| !is_local(it) && !is_relay(it) && (is_call(it) || names_it(it) || holds(&it.label));
+        // To store or pass on the entry, a member needs it and its command. It has each from the first message of a kind
+        // that carried it.
         loop {
-            let carriers = self.before(*chain.last()?, call, carries);
+            let next = *chain.last()?;
+            let carries = |it: &Step| {
+                it.key == steps[call].key || names_it(it) || holds(&it.label) && holds(&steps[next].label)
+            };
+            let carriers = self.before(next, call, |it| !is_local(it) && !is_relay(it) && carries(it));
             let carrier = firsts(carriers, |index| &steps[index].label.kind).pop()?;
             if steps[carrier].label.class() == Class::Call {
                 return Some(chain);

@@ -9,10 +9,8 @@ pub(crate) struct Kind {
 type Row = (&'static str, &'static str, &'static str);
 
 /// Whatever its kind, its receiver did not act on it.
-pub(crate) const WHY_LOST: (&str, &str) = (
-    "This message never arrived. Its sender can’t tell, so the protocol must notice the gap or do without it.",
-    "transport#timers",
-);
+pub(crate) const WHY_LOST: (&str, &str) =
+    ("This message never arrived. The protocol must notice the gap, or do without it.", "transport#timers");
 
 /// The databases have too many calls to list.
 const ANY_CALL: Row =

@@ -18,7 +18,8 @@ const LANES_WIDTH: f64 = 1_125.0;
 const SCREEN_HEIGHT: f64 = 560.0;
 const LANE_WIDTH_MIN: f64 = 72.0;
 const CHARACTER_WIDTH: f64 = 5.8;
-const LABEL_CHARS_MAX: usize = 64;
+/// Half the picture, so that it fits on one side of any lane. A roster of five fits.
+const LABEL_CHARS_MAX: usize = 100;
 /// So long a time without an event is drawn as a break.
 const PAUSE_US: i64 = 20_000;
 /// The copies of a multicast leave within this, and a row spans no more.
@@ -55,7 +56,7 @@ impl Trace {
                 at: (lane(step.process), starts[index]),
                 shape,
                 class: if step.is_waited_for { "waited" } else { "" },
-                label: if copies[index] { "" } else { label(&step.label.summary) }.to_owned(),
+                label: if copies[index] { String::new() } else { label(&step.label.summary) },
                 is_label_left: covered(step).start < lane(step.process),
                 tip: format!("{}  {}", ms(step.at_us), self.line(step)),
                 why: if step.is_lost() { WHY_LOST } else { (kind.why, kind.link) },
@@ -81,15 +82,16 @@ impl Trace {
 }
 
 /// As many whole clauses as fit. The line under the pointer has the rest.
-fn label(summary: &str) -> &str {
+fn label(summary: &str) -> String {
     // The acknowledgement in brackets is on most of the broadcast's messages.
-    let mut label = summary.split_once(" [").map_or(summary, |(own, _)| own);
+    let own = summary.split_once(" [").map_or(summary, |(own, _)| own);
+    let mut label = own;
     while label.chars().count() > LABEL_CHARS_MAX
         && let Some(end) = [", ", ": ", " + "].iter().filter_map(|mark| label.rfind(mark)).max()
     {
         label = &label[..end];
     }
-    label
+    if label == own { own.to_owned() } else { format!("{label}, and more") }
 }
 
 #[derive(Default)]
@@ -193,12 +195,12 @@ mod tests {
     fn a_label_has_whole_clauses_and_covers_no_other_step() {
         let (long, local) =
             ("AnswerChange 6: Disagree because it has heard from customer-3", What::Local { took_us: 0 });
-        let longer = format!("{long}, and more [acknowledges 1]");
+        let longer = format!("{long}, {long} [acknowledges 1]");
         let lost = What::Message { to: 4, received_us: None };
         let diagram =
             diagram_of(&[(0, 0, &longer, local), (1, 2, "a", local), (2, 1, "b", local), (3, 3, "c", lost)]);
         let placed = Vec::from_iter(diagram.items.iter().map(|it| (&*it.label, it.at.1)));
-        assert_eq!(placed, [(long, 0), ("a", 0), ("b", 1), ("c", 1)]);
+        assert_eq!(placed, [(&*format!("{long}, and more"), 0), ("a", 0), ("b", 1), ("c", 1)]);
         assert!(diagram.items[3].why == WHY_LOST && diagram.items[2].why != WHY_LOST);
     }
 

@@ -79,7 +79,7 @@ pub struct RunReport {
     pub complete: bool,
     #[serde(default)]
     pub steal_percent: Option<f64>,
-    /// The share of the machine's CPUs that processes outside the benchmark took.
+    /// The share of the benchmark's CPUs that other processes took.
     #[serde(default)]
     pub others_percent: Option<f64>,
     /// Earlier attempts that exceeded `--steal-max`.
@@ -240,8 +240,8 @@ impl Report {
             || shown.iter().filter_map(|run| run.others_percent).filter(|it| *it >= OTHERS_PERCENT_MIN);
         let (most, count, runs) = (shared().reduce(f64::max)?, shared().count(), shown.len());
         Some(format!(
-            "Other processes took up to {most:.0} % of the CPU, in {count} of {runs} runs. Those runs are slower for it, \
-             so do not compare the scenarios: repeat on an idle machine."
+            "Other processes took up to {most:.0} % of the CPU, in {count} of {runs} runs. Those runs may be much \
+             slower for it: repeat on an idle machine before you compare the scenarios."
         ))
     }
 

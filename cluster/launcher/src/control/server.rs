@@ -168,7 +168,11 @@ async fn impair(cluster: &Cluster, change: impl FnOnce(&mut Faults)) -> Response
 
 async fn restart(cluster: &Cluster, name: &str) -> Result<Response, ClusterError> {
     let name = cluster.restart(name).await?;
-    let Some(why) = why_never_ready(&name, &cluster.status(Checksums::Skip).await) else {
+    let why = match cluster.faults().sides.is_empty() {
+        true => why_never_ready(&name, &cluster.status(Checksums::Skip).await),
+        false => Some("the network is still partitioned".into()),
+    };
+    let Some(why) = why else {
         let names = [name.as_str()];
         return tokio::select! {
             ready = cluster.wait_ready_of(&names, RESTART_TIMEOUT) => ready.map(|()| Response::Done(name.clone())),

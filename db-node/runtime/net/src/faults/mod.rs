@@ -62,6 +62,14 @@ impl Faults {
         self.delays_ms.retain(|_, ms| *ms > 0);
     }
 
+    /// Drops the faults of a process that has left the cluster.
+    pub fn forget(&mut self, name: &str) {
+        self.sides.iter_mut().for_each(|side| _ = side.remove(name));
+        self.sides.retain(|side| !side.is_empty());
+        self.delays_ms.remove(name);
+        self.messages.remove(name);
+    }
+
     /// Whether no partition lies between two processes.
     pub fn connects(&self, one: &str, other: &str) -> bool {
         self.side_of(one) == self.side_of(other)

@@ -53,6 +53,9 @@ fn sides_are_disjoint_and_each_can_be_undone() {
     assert_eq!(reached(&faults, "c"), "cdef");
     faults.reconnect("e");
     faults.delay("f".into(), 0);
+    faults.partition(set("g"));
+    faults.delay("g".into(), 5);
+    faults.forget("g");
     assert_eq!(faults, Faults::default());
 }
 
