@@ -69,16 +69,21 @@ impl Writes {
         [of(Role::Customer, is_customer_write), of(Role::Product, is_product_write)]
     }
 
-    /// A payment progresses if it is approved or declined. A purchase that is refused before it pays does not count.
+    /// A payment progresses if it is approved or declined. A purchase that is refused before it pays does not count,
+    /// unless it stalled first: while it is retried, its price may change or its stock run out.
     fn of_purchases(history: &[Event]) -> Self {
         let (mut successes, mut attempts) = (Vec::new(), Vec::new());
         for event in history.iter().filter(|event| matches!(event.action, Action::MakePurchase(_))) {
+            let attempt = event.start_ns..event.end_ns.unwrap_or(u64::MAX);
+            let is_prompt = Duration::from_nanos(attempt.end - attempt.start) < STALL_MAX;
             match &event.answer {
-                Answer::Refused { code } if REFUSALS_BEFORE_PAYMENT.contains(&code.as_str()) => continue,
+                Answer::Refused { code } if is_prompt && REFUSALS_BEFORE_PAYMENT.contains(&code.as_str()) => {
+                    continue;
+                }
                 Answer::Refused { code } if code == "payment_declined" => successes.extend(event.end_ns),
                 _ => successes.extend(event.end_ns.filter(|_| event.is_ok())),
             }
-            attempts.push(event.start_ns..event.end_ns.unwrap_or(u64::MAX));
+            attempts.push(attempt);
         }
         let what = "the financial service, through the frontends,".into();
         Writes {
@@ -372,6 +377,10 @@ mod tests {
 
     /// Purchases that begin at these times, and are refused a second later.
     fn purchases(code: &str, seconds: &[u64]) -> [Writes; 1] {
+        purchases_that_take(1, code, seconds)
+    }
+
+    fn purchases_that_take(takes_s: u64, code: &str, seconds: &[u64]) -> [Writes; 1] {
         let purchase = |at: &u64| Event {
             client: 0,
             session: None,
@@ -380,7 +389,7 @@ mod tests {
             answer: Answer::Refused { code: code.into() },
             outcome: Outcome::Fail,
             start_ns: at * SECOND,
-            end_ns: Some((at + 1) * SECOND),
+            end_ns: Some((at + takes_s) * SECOND),
         };
         [Writes::of_purchases(&seconds.iter().map(purchase).collect::<Vec<_>>())]
     }
@@ -400,6 +409,12 @@ mod tests {
         assert!(!is_violated(&purchases("payment_declined", &[2, 28]), &[]));
         assert!(!is_violated(&purchases("insufficient_stock", &[6, 12, 18]), &[]));
         assert!(!is_violated(&purchases("purchase_failed", &[6, 8]), &[]));
+    }
+
+    #[test]
+    fn a_refusal_does_not_excuse_the_stall_before_it() {
+        assert!(is_violated(&purchases_that_take(10, "price_changed", &[6]), &[]));
+        assert!(!is_violated(&purchases_that_take(9, "price_changed", &[6, 18]), &[]));
     }
 
     #[test]
