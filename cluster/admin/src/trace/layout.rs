@@ -195,7 +195,7 @@ mod tests {
     fn a_label_has_whole_clauses_and_covers_no_other_step() {
         let (long, local) =
             ("AnswerChange 6: Disagree because it has heard from customer-3", What::Local { took_us: 0 });
-        let longer = format!("{long}, {long} [acknowledges 1]");
+        let longer = format!("{long}, {} [acknowledges 1]", "x".repeat(50));
         let lost = What::Message { to: 4, received_us: None };
         let diagram =
             diagram_of(&[(0, 0, &longer, local), (1, 2, "a", local), (2, 1, "b", local), (3, 3, "c", lost)]);
