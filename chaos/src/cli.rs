@@ -165,7 +165,7 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let report = runtime.block_on(crate::run::run(arguments, &plan, history));
     runtime.shutdown_background();
     let mut report = report?;
-    if name == Kind::Disks && reach == Reach::Everything && report.ending == Ending::Held {
+    if plan.ends_with_search() && report.ending == Ending::Held {
         report.checks.push(search(None, arguments.tls, plan.seed, plan.length)?);
         report.ending = Ending::of(&report.checks, None, true, &[]);
     }

@@ -48,7 +48,7 @@ pub(crate) async fn run(
         "no fault of this plan can be injected; {}",
         limits.as_deref().unwrap_or_default()
     );
-    say!("Seed {seed}: {} faults in {}", plan.steps.len(), humantime::format_duration(arguments.length()));
+    say!("Seed {seed}: {}", plan.announcement());
     say!("{}", Program::THIS);
     if let Some(limits) = &limits {
         say!("Note: {limits}");
@@ -163,7 +163,7 @@ async fn record_phases(
     let mut backups = (plan.kind == Kind::Backup).then(Backups::new).transpose()?;
 
     let canaries = Canaries::start(cluster, &recorder)?;
-    let progress = Progress::start(arguments.length(), Arc::clone(&recorder));
+    let progress = Progress::start(plan.takes(), Arc::clone(&recorder));
     let (show, history) = (progress.listener(), Arc::clone(&recorder));
     let timeline = Arc::new(Timeline::new(origin, move |entry| {
         show(entry);

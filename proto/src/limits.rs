@@ -10,6 +10,8 @@ pub const KEYWORDS: usize = 5;
 pub const KEYWORD_CHARS: usize = 8;
 /// Longest text of a search.
 pub const SEARCH_TEXT_CHARS: usize = 128;
+/// Texts in one search for a seller's items that are like them.
+pub const LIKE_TEXTS: usize = 128;
 /// Longest username.
 pub const USERNAME_CHARS: usize = 32;
 /// Longest display name.

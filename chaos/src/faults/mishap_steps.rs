@@ -24,8 +24,8 @@ const FIRST_ROUND_EVERY: Duration = Duration::from_millis(1_200);
 const FIRST_ROUND_LASTS_MS: Range<u64> = 1_000..2_000;
 /// Some later mishaps last longer than the progress check allows writes to stall.
 const LASTS_MS: Range<u64> = 1_000..15_000;
-/// About the time that it takes to cause a mishap and to repair it.
-const PAUSE: Duration = Duration::from_secs(5);
+/// About what a mishap takes on a laptop, with its repair and the checks before and after.
+pub(super) const TAKES: Duration = Duration::from_secs(21);
 
 /// A round has each alarming mishap in each group. It begins with the two that show injected bugs, and its first 14 steps
 /// have all kinds and all groups.
@@ -60,8 +60,9 @@ pub(super) fn steps(length: Duration, rng: &mut StdRng) -> Vec<Step> {
             gray: None,
             mishap: Some(mishap),
         });
-        at += if patient { FIRST_ROUND_EVERY } else { lasts + PAUSE };
+        at += if patient { FIRST_ROUND_EVERY } else { lasts + TAKES };
         if pending.is_empty() {
+            at = at.max(steps.iter().map(|_| TAKES).sum());
             pending.extend(round(rng));
         }
     }

@@ -119,6 +119,27 @@ impl Kind {
 }
 
 impl Plan {
+    /// How long its faults take. The first round of mishaps is finished however long the plan is.
+    pub(crate) fn takes(&self) -> Duration {
+        let first_round = self.steps.iter().filter(|step| step.mishap.is_some() && step.patient);
+        self.length.max(first_round.map(|_| mishap_steps::TAKES).sum())
+    }
+
+    /// Whether a search for lost copies follows the faults, for the plan's length again.
+    pub(crate) fn ends_with_search(&self) -> bool {
+        self.kind == Kind::Disks && self.reach == Reach::Everything
+    }
+
+    /// What a run will do, and for how long.
+    pub(crate) fn announcement(&self) -> String {
+        let (takes, length) = (self.takes(), humantime::format_duration(self.length));
+        let minutes = takes.as_secs().div_ceil(60);
+        let time = if takes > self.length { format!("about {minutes}m") } else { length.to_string() };
+        let search =
+            if self.ends_with_search() { format!(", then a search of {length}") } else { String::new() };
+        format!("{} faults in {time}{search}", self.steps.len())
+    }
+
     /// Generates a plan. It has no steps if none of its faults is supported.
     #[must_use]
     pub fn draw(kind: Kind, seed: u64, length: Duration, customer: CustomerNodes, reach: Reach) -> Self {
@@ -338,6 +359,17 @@ mod tests {
             |seed| Plan::draw(Kind::ReplicaKill, seed, MINUTE, CustomerNodes::Spared, Reach::Everything);
         assert_eq!(draw(7), draw(7));
         assert_ne!(draw(7).steps, draw(8).steps);
+    }
+
+    #[test]
+    fn the_announced_time_is_that_of_the_run() {
+        let announced = |kind, minutes: u32| {
+            Plan::draw(kind, 1, minutes * MINUTE, CustomerNodes::Spared, Reach::Everything).announcement()
+        };
+        assert_eq!(announced(Kind::Mishaps, 1), "35 faults in about 13m");
+        assert!(announced(Kind::Mishaps, 20).ends_with(" faults in 20m"));
+        assert!(announced(Kind::Leaders, 1).ends_with(" faults in 1m"));
+        assert!(announced(Kind::Disks, 1).ends_with(" faults in 1m, then a search of 1m"));
     }
 
     #[test]

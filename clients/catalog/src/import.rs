@@ -1,5 +1,6 @@
 //! Reads a whole file into offers, and plans what to do with them.
 
+use std::collections::HashSet;
 use std::mem::take;
 
 use agora_proto::Currency;
@@ -19,7 +20,7 @@ use crate::sheet::Sheet;
 use crate::survey::Survey;
 use crate::{
     Interface, ItemDetails, Listings, NewItem, Offer, Plan, Problem, Stock, Update, currency, encoding,
-    magento, split_prices, suspects, update,
+    magento, sku, split_prices, suspects, update,
 };
 
 /// What to do about a name that is too long.
@@ -240,6 +241,23 @@ impl Import {
         let ignored = self.ignored_columns.join(", ");
         let ignored = (!ignored.is_empty()).then(|| format!("Columns ignored: {ignored}."));
         self.summary.iter().cloned().chain(self.findings.notes()).chain(ignored).collect()
+    }
+
+    /// For each row, the id and the texts of which a listed item has one if it matters to the row: as its name, title
+    /// or SKU, apart from case, spaces and HTML references.
+    pub fn clues(&self) -> impl Iterator<Item = (Option<ItemId>, [&str; 3])> {
+        let rows = self.offers.iter().chain(&self.drafts);
+        rows.map(|it| (it.id, [&it.item.name, &it.details.title, &it.details.sku].map(String::as_str)))
+    }
+
+    /// The exception to that: a row has only a SKU, which none of these items has, and a spreadsheet may have rewritten it.
+    pub fn needs_all_items(&self, listed: &[(ItemId, NewItem, ItemDetails)]) -> bool {
+        let rows = || self.offers.iter().chain(&self.drafts);
+        let claimed: HashSet<_> = rows().filter_map(|it| it.id).collect();
+        let free = listed.iter().filter(|(id, ..)| !claimed.contains(id));
+        let skus: HashSet<_> = free.map(|(.., details)| details.sku.as_str()).collect();
+        let mut nameless = rows().filter(|it| it.id.is_none() && it.label().is_empty());
+        nameless.any(|it| !skus.contains(&*it.details.sku) && sku::is_fragile(&it.details.sku))
     }
 
     /// Drops the offers that are listed already, and returns their number. One that is listed in another form

@@ -85,6 +85,10 @@ fn sort_key(sku: &str) -> Option<u64> {
     }
 }
 
+pub fn is_fragile(sku: &str) -> bool {
+    shape(sku).is_some()
+}
+
 /// What a spreadsheet has done, if it has turned `original` into `rewritten`.
 pub fn change(original: &str, rewritten: &str) -> Option<&'static str> {
     match (shape(original)?, shape(rewritten)?) {

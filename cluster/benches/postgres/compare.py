@@ -2,7 +2,8 @@
 """Measures checkouts per second on Agora and on PostgreSQL, in alternating runs, and prints the ratio.
 
 Each run has a new cluster on loopback, and one generator calls both shops through HTTP. PostgreSQL has a
-primary, standbys and quorum commit, behind four minimal frontends.
+primary, standbys and quorum commit, behind four minimal frontends. A machine is what would share one
+in a deployment: a PostgreSQL server, or the nodes of Agora's groups that have the same number.
 """
 
 import argparse
@@ -17,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -51,8 +53,8 @@ def free_port() -> int:
 
 
 class Postgres:
-    def __init__(self, programs: Path, standbys: int, cleanup: ExitStack) -> None:
-        self.programs, self.cleanup = programs, cleanup
+    def __init__(self, options: argparse.Namespace, cleanup: ExitStack) -> None:
+        self.programs, self.cleanup, standbys = options.postgres, cleanup, options.members - 1
         self.work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
         if USER:
             shutil.chown(self.work, USER)
@@ -69,7 +71,8 @@ class Postgres:
         )
         self.start("primary", port)
         for name in (f"standby-{n}" for n in range(standbys)):
-            self.run("pg_basebackup", "--write-recovery-conf", "--checkpoint=fast", "--pgdata", name)
+            primary = f"--port={delayed(port, options, cleanup)}"
+            self.run("pg_basebackup", primary, "--write-recovery-conf", "--checkpoint=fast", "--pgdata", name)
             self.start(name, free_port())
         deadline = time.monotonic() + READY_TIMEOUT_S
         while (
@@ -102,10 +105,10 @@ class Postgres:
 
 @dataclass
 class Shop:
-    """A running shop: a line of input for each of its `shoppers`, and the root process of each server."""
+    """A line of input for each of its `shoppers`, and the servers of each database machine."""
 
     clients: list[str]
-    servers: list[int]
+    machines: list[list[int]]
 
 
 def spawn(command: list[str], cleanup: ExitStack, env: dict[str, str] | None = None) -> tuple[int, str]:
@@ -116,15 +119,20 @@ def spawn(command: list[str], cleanup: ExitStack, env: dict[str, str] | None = N
     return server.pid, server.stdout.readline() or sys.exit(f"{command[0]} did not start")
 
 
+def delayed(port: int, options: argparse.Namespace, cleanup: ExitStack) -> int:
+    """The port at which other database servers reach this one."""
+    command = [str(options.shop / "delay"), str(round(options.rtt * 1000 / 2)), str(port)]
+    return int(spawn(command, cleanup)[1]) if options.rtt else port
+
+
 def start_postgres(options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
-    postgres = Postgres(options.postgres, options.members - 1, cleanup)
-    ports, frontends = [], []
+    postgres, ports = Postgres(options, cleanup), []
     for _ in range(FRONTENDS):
         ports.append(free_port())
-        frontends.append(spawn([str(options.shop / "pgshop"), str(ports[-1])], cleanup, postgres.env)[0])
+        spawn([str(options.shop / "pgshop"), str(ports[-1])], cleanup, postgres.env)
     lines = [f"127.0.0.1:{ports[n % FRONTENDS]} {n} {n % options.items}" for n in range(clients)]
-    databases = [int(file.read_text().split()[0]) for file in postgres.work.glob("*/postmaster.pid")]
-    return Shop(lines, frontends + databases)
+    files = postgres.work.glob("*/postmaster.pid")
+    return Shop(lines, [[int(file.read_text().split()[0])] for file in files])
 
 
 def post(url: str, path: str, body: object, token: str = "") -> dict[str, str]:
@@ -152,9 +160,32 @@ def cluster_file(agora: str, options: argparse.Namespace, data: Path) -> str:
 
 def start_agora(agora: str, options: argparse.Namespace, clients: int, cleanup: ExitStack) -> Shop:
     work = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="agora-postgres-")))
-    (work / "cluster.toml").write_text(cluster_file(agora, options, work / "data"))
-    launcher, ready = spawn([agora, "up", "--json", f"--config={work / 'cluster.toml'}"], cleanup)
-    sellers, buyers = (json.loads(ready)[role] for role in ("seller", "buyer"))
+    text = cluster_file(agora, options, work / "data")
+    ports = {name: int(port) for name, port in re.findall(r'name = "(.*)"\naddress = ".*:(\d+)"', text)}
+    nodes = [name for name in ports if not name.startswith(("buyer", "seller"))]
+    proxies = {name: delayed(ports[name], options, cleanup) for name in nodes}
+    machines = defaultdict(list)
+    for name in ports:
+        # Each node has its own file, with the other nodes behind their proxies.
+        view = text
+        for other in set(nodes) - {name} if name in nodes else ():
+            view = view.replace(f':{ports[other]}"', f':{proxies[other]}"')
+        (work / f"{name}.toml").write_text(view)
+        command = [agora, "serve", f"--config={work / name}.toml", name]
+        server = cleanup.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+        cleanup.callback(server.kill)
+        if name in nodes:
+            machines[name.partition("-")[2] or "1"].append(server.pid)
+    health = [agora, "health", f"--config={work / 'buyer-1.toml'}"]
+    deadline = time.monotonic() + READY_TIMEOUT_S
+    while (done := subprocess.run(health, capture_output=True, text=True)).returncode != 0:
+        if time.monotonic() > deadline:
+            output_of(done)
+        time.sleep(0.2)
+    sellers, buyers = (
+        [f"http://127.0.0.1:{port}" for name, port in ports.items() if name.startswith(role)]
+        for role in ("seller", "buyer")
+    )
     seller = sign_up(sellers[0], "seller", "seller")
     listed = [post(sellers[0], "/items", {**ITEM, "name": f"Lamp {n}"}, seller) for n in range(options.items)]
 
@@ -164,7 +195,7 @@ def start_agora(agora: str, options: argparse.Namespace, clients: int, cleanup: 
 
     with ThreadPoolExecutor(FRONTENDS) as threads:
         lines = list(threads.map(client, range(clients)))
-    return Shop(lines, [pid for pid, (parent, _) in processes().items() if parent == launcher])
+    return Shop(lines, list(machines.values()))
 
 
 def processes() -> dict[int, tuple[int, float]]:
@@ -178,25 +209,28 @@ def processes() -> dict[int, tuple[int, float]]:
     return found
 
 
-def cpu_seconds(servers: list[int]) -> list[float]:
+def cpu_seconds(machines: list[list[int]]) -> list[float]:
     """A PostgreSQL server has a child process for each connection."""
     table = processes().items()
-    return [sum(cpu for pid, (parent, cpu) in table if server in (pid, parent)) for server in servers]
+    return [
+        sum(cpu for pid, (parent, cpu) in table if pid in servers or parent in servers)
+        for servers in machines
+    ]
 
 
 Start = Callable[[argparse.Namespace, int, ExitStack], Shop]
 
 
 def measure(start: Start, options: argparse.Namespace, clients: int) -> tuple[float, float]:
-    """Checkouts or reads per second, and the busiest server's CPU milliseconds for each."""
+    """Checkouts or reads per second, and the busiest machine's CPU milliseconds for each."""
     # Or the previous run's deleted files would be written back during this one.
     os.sync()
     with ExitStack() as cleanup:
         shop = start(options, clients, cleanup)
         command = [str(options.shop / "shoppers"), str(options.seconds), options.op]
-        before = cpu_seconds(shop.servers)
+        before = cpu_seconds(shop.machines)
         run = subprocess.run(command, input="\n".join(shop.clients), capture_output=True, text=True)
-        busiest = max(now - was for now, was in zip(cpu_seconds(shop.servers), before, strict=True))
+        busiest = max(now - was for now, was in zip(cpu_seconds(shop.machines), before, strict=True))
     report = json.loads(output_of(run))
     return report["rate"], 1000 * busiest / report["total"]
 
@@ -222,7 +256,7 @@ def compare(options: argparse.Namespace, clients: int) -> str:
 
 
 def build_shop() -> Path:
-    """Returns the directory of `pgshop` and `shoppers`."""
+    """Returns the directory of `pgshop`, `shoppers` and `delay`."""
     target = HERE.parents[2] / "target/postgres-shop"
     flags = ["--release", "--locked", f"--manifest-path={HERE / 'shop/Cargo.toml'}", f"--target-dir={target}"]
     output_of(subprocess.run(["cargo", "build", *flags], stdout=subprocess.PIPE, text=True))
@@ -252,6 +286,7 @@ def main() -> None:
     parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256], help="default: 1 64 256")
     parser.add_argument("--seconds", type=positive, default=10, help="of each run; default: 10")
     parser.add_argument("--runs", type=positive, default=3, help="default: 3")
+    parser.add_argument("--rtt", type=positive, default=0, metavar="MS", help="between the database servers")
     parser.add_argument("--hot-item", action="store_true", help="all clients buy the same item")
     parser.add_argument("--base-port", type=positive, default=17000, help="of Agora; default: 17000")
     options = parser.parse_args()
@@ -268,11 +303,11 @@ def main() -> None:
     for program in programs:
         version = output_of(subprocess.run([program, "--version"], capture_output=True, text=True))
         print(f"{shutil.which(program)}: {version.strip()}")
-    print(f"Databases of {options.members} members")
+    print(f"Databases of {options.members} members, {options.rtt} ms apart")
     print(f"The median of {options.runs} runs of {options.seconds} s, and their range\n")
     other = "the other build" if options.against else "PostgreSQL"
     print(f"| clients | {options.op}s/s: Agora | {other} | ratio ", end="")
-    print(f"| busiest server's CPU ms for each: Agora | {other} | ratio |")
+    print(f"| busiest machine's CPU ms for each: Agora | {other} | ratio |")
     print("|---:" * 7 + "|", flush=True)
     for clients in options.clients:
         print(compare(options, clients), flush=True)

@@ -322,7 +322,7 @@ fn spawn(spec: &Spec, lifeline: &Lifeline) -> io::Result<(Child, AbortOnDropHand
         // And if the launcher is killed while the child is frozen, the orphaned group gets SIGHUP.
         .process_group(0)
         .kill_on_drop(true);
-    command.envs(allocator_setting(spec.role));
+    command.envs(allocator_setting());
     let relay = AbortOnDropHandle::new(tokio::spawn(lifeline.attach(&mut command)?));
     let child = match &spec.cores {
         Some(cores) => cores.meanwhile(|| command.spawn()),

@@ -29,5 +29,5 @@ pub(super) fn serve(ServeArgs { name, config }: &ServeArgs) -> anyhow::Result<Ex
     let (program, arguments) = program_of(role);
     let mut server = Command::new(std::env::current_exe().context("cannot find this program")?);
     server.arg0(program).args(arguments).args(["--name", name, "--config"]).arg(config);
-    Err(server.envs(allocator_setting(role)).exec()).with_context(|| format!("cannot start {name}"))
+    Err(server.envs(allocator_setting()).exec()).with_context(|| format!("cannot start {name}"))
 }

@@ -1,7 +1,7 @@
 //! The table of calls: one row for each command and query of `customer.proto`.
 
 use agora_machine::OnFullDisk::{Refused, Runs};
-use agora_machine::Reads::{History, Memory};
+use agora_machine::Reads::{History, Index, Memory};
 use agora_machine::Sender::{Frontend, Operator};
 use agora_machine::{
     CHECKOUT, CommandRow, EDITS, EVENTS, FIRST_CLUSTER_VERSION as FIRST, OPERATIONS, ORDERS, QUOTES, QueryRow,
@@ -93,7 +93,7 @@ pub(crate) fn query_row(query: &query::Body) -> QueryRow {
         MatchKey(_) => (FIRST, Frontend, History),
         GetChallenge(_) => (FIRST, Frontend, Memory),
         ListSales(_) => (FIRST, Frontend, History),
-        ListWithdrawals(_) => (FIRST, Frontend, Memory),
+        ListWithdrawals(_) => (FIRST, Frontend, Index),
         GetSigningKeys(_) => (FIRST, Frontend, Memory),
         GetLastBackup(_) => (OPERATIONS, Frontend, Memory),
         GetAnyPurchase(_) => (FIRST, Frontend, History),

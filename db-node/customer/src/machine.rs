@@ -131,8 +131,8 @@ impl StateMachine for CustomerDb {
         })
     }
 
-    fn query_reads_history(&self, query: &[u8]) -> bool {
-        peek_row(query).is_some_and(|row| row.reads == Reads::History)
+    fn is_long(&self, query: &[u8]) -> bool {
+        peek_row(query).is_some_and(|row| row.reads != Reads::Memory)
     }
 }
 

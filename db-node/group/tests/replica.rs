@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::{Counters, INDEX_BUILT, NEEDS_INDEX, TIMEOUT, add, number};
+use crate::support::{Counters, ENDLESS, INDEX_BUILT, MEETING, NEEDS_INDEX, TIMEOUT, add, number};
 use agora_group::{Failure, MachineKind, Query, Replica, ReplicaError};
 use agora_machine::{Record, StateMachine, Timestamp};
 use agora_storage::{Compaction, Directory, Identity, StateStore};
@@ -21,7 +21,9 @@ fn open(path: &Path) -> Replica {
 }
 
 fn value(replica: &Replica, name: &str) -> u64 {
-    number(&replica.query(Timestamp(0), name.as_bytes()).unwrap())
+    let (answer, mut answered) = oneshot::channel();
+    replica.answer(Timestamp(0), vec![Query { query: name.to_owned().into(), answer }]);
+    number(&answered.try_recv().unwrap().unwrap())
 }
 
 #[test]
@@ -230,6 +232,30 @@ fn while_an_index_is_built_only_the_queries_that_need_it_are_unavailable() {
 }
 
 #[test]
+fn a_long_query_holds_up_neither_a_write_nor_a_later_query_and_sees_the_state_at_its_start() {
+    let root = tempfile::tempdir().unwrap();
+    let replica = open(root.path());
+    replica.apply(&[(Timestamp(1), add(ENDLESS, 1))], b"p1".to_vec()).unwrap();
+    let [(long, mut of_long), (short, mut of_short)] = [ENDLESS, "a"].map(|name| {
+        let (answer, answered) = oneshot::channel();
+        (Query { query: name.into(), answer }, answered)
+    });
+    let (is_written, is_answered) = std::thread::scope(|scope| {
+        scope.spawn(|| replica.answer(Timestamp(0), vec![long, short]));
+        MEETING.wait();
+        let (done, is_done) = std::sync::mpsc::channel();
+        let replica = &replica;
+        scope.spawn(move || done.send(replica.apply(&[(Timestamp(2), add(ENDLESS, 1))], b"p2".to_vec())));
+        let written = is_done.recv_timeout(TIMEOUT).ok().and_then(Result::ok);
+        let answered = of_short.try_recv();
+        MEETING.wait();
+        (written.is_some(), answered.is_ok())
+    });
+    assert!(is_written && is_answered);
+    assert_eq!(number(&of_long.try_recv().unwrap().unwrap()), 1);
+}
+
+#[test]
 fn a_poisoned_state_is_neither_read_nor_saved() {
     let root = tempfile::tempdir().unwrap();
     {
@@ -240,7 +266,7 @@ fn a_poisoned_state_is_neither_read_nor_saved() {
         assert!(applied.is_err());
         assert!(matches!(replica.sync(), Err(ReplicaError::Torn)));
         assert!(matches!(replica.apply(&half[..1], b"p2".to_vec()), Err(ReplicaError::Torn)));
-        assert!(catch_unwind(AssertUnwindSafe(|| replica.query(Timestamp(0), b"a"))).is_err());
+        assert!(catch_unwind(AssertUnwindSafe(|| value(&replica, "a"))).is_err());
     }
     let replica = open(root.path());
     let position = replica.position();

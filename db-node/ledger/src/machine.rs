@@ -110,8 +110,8 @@ impl StateMachine for Ledger {
         parse_command(command).is_ok_and(|command| command_row(&command).reads == Reads::History)
     }
 
-    fn query_reads_history(&self, query: &[u8]) -> bool {
-        peek_row(query).is_some_and(|row| row.reads == Reads::History)
+    fn is_long(&self, query: &[u8]) -> bool {
+        peek_row(query).is_some_and(|row| row.reads != Reads::Memory)
     }
 }
 

@@ -29,6 +29,16 @@ pub struct Changes {
     history: Vec<HistoryPart>,
 }
 
+/// A table's record of what it must save. A clone is a snapshot, which saves nothing, so its record starts empty.
+#[derive(Debug, Default)]
+pub(crate) struct Unsaved<T>(pub(crate) T);
+
+impl<T: Default> Clone for Unsaved<T> {
+    fn clone(&self) -> Self {
+        Unsaved::default()
+    }
+}
+
 /// The changes of one history table.
 pub(crate) struct HistoryPart {
     pub(crate) is_index: bool,

@@ -41,8 +41,10 @@ pub enum Sender {
 /// Where a call's data lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
-    /// Only in RAM.
+    /// Only in RAM, and for a query only the rows that it returns.
     Memory,
+    /// In RAM, but it takes a search to find them.
+    Index,
     /// Also in a history table. That can block, so the call must not run on a thread that sends heartbeats.
     History,
 }

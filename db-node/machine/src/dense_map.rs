@@ -13,6 +13,7 @@ use imbl::GenericHashMap;
 use imbl::shared_ptr::DefaultSharedPtr;
 
 use crate::prefetch::prefetch;
+use crate::steps;
 
 /// A key that maps to a densely used range of integers.
 pub trait Serial: Copy {
@@ -72,6 +73,7 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
 
     /// The value of a key.
     pub fn get(&self, key: &K) -> Option<&V> {
+        steps::count(1);
         let (block, leaf, slot) = path(*key);
         self.blocks.get(&block)?.get(leaf)?.get(slot)
     }
@@ -83,6 +85,7 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
 
     /// Looks up many keys, one trie level at a time, so that their cache misses overlap.
     pub fn get_many(&self, keys: &[K]) -> Vec<Option<&V>> {
+        steps::count(keys.len());
         let mut last = None;
         let leaves = keys.iter().map(|key| {
             let (block, leaf, _) = path(*key);
@@ -143,6 +146,7 @@ impl<K: Serial, V: Clone> DenseMap<K, V> {
         leaves
             .flat_map(|(leaf, values)| values.iter(leaf))
             .map(|(serial, value)| (K::of_serial(serial), value))
+            .inspect(|_| steps::count(1))
     }
 }
 

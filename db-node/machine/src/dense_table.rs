@@ -33,7 +33,7 @@ pub trait HasDelta: Clone + PartialEq + Serialize + DeserializeOwned {
 }
 
 /// A [`DenseMap`] with a journal of its writes, which grows until [`DenseTable::take_changes`]. A clone
-/// shares the rows and copies the journal.
+/// shares the rows, and starts with an empty journal.
 #[derive(Clone, Debug)]
 pub struct DenseTable<K, V> {
     rows: DenseMap<K, V>,
@@ -134,7 +134,7 @@ where
 }
 
 /// Encoded changes in write order.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Journal<K> {
     table: TableId,
     deltas: TableId,
@@ -152,11 +152,19 @@ enum ChangeKind {
     Removal,
 }
 
-impl<K: Eq> Journal<K> {
+impl<K> Clone for Journal<K> {
+    fn clone(&self) -> Self {
+        Journal::new(self.table, self.deltas)
+    }
+}
+
+impl<K> Journal<K> {
     fn new(table: TableId, deltas: TableId) -> Self {
         Journal { table, deltas, keys: Vec::new(), values: Vec::new() }
     }
+}
 
+impl<K: Eq> Journal<K> {
     fn push(&mut self, key: K, kind: ChangeKind, value: &impl Serialize) {
         let start = self.values.len();
         put_value(value, &mut self.values);

@@ -16,7 +16,9 @@ mod dense_table;
 mod history;
 mod prefetch;
 mod record;
+mod sorted_map;
 mod state_machine;
+pub mod steps;
 mod system;
 mod table;
 mod time;
@@ -31,6 +33,7 @@ pub use history::{
 };
 pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode, merge_by_key};
+pub use sorted_map::SortedMap;
 pub use state_machine::{Malformed, StateMachine};
 pub use system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, QUOTES, REPAIRS};
 pub use system::repair::{GRANT_LASTS, repair_command};

@@ -19,7 +19,7 @@ pub struct Malformed(pub String);
 
 /// A deterministic state machine: the same commands, order and timestamps produce the same state and
 /// responses on every node. `Clone` takes a consistent snapshot, and is cheap because the tables share
-/// structure.
+/// structure. It has none of the original's [changes](StateMachine::take_changes).
 pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// A constant that the last release expects in a peer's handshake and in its own WAL, as `rules`. Nothing depends on
     /// it here: a change in how commands are applied raises [`CLUSTER_VERSION`](crate::CLUSTER_VERSION).
@@ -80,12 +80,6 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// The bytes are not a query.
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
 
-    /// Answers a batch, which lets an implementation prefetch. Each result must equal that of
-    /// [`StateMachine::query`].
-    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
-        queries.iter().map(|query| self.query(local_now, query)).collect()
-    }
-
     /// The maintenance command, if any, that is due by the unreliable local clock. Proposing it twice or late
     /// is harmless.
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
@@ -134,12 +128,12 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
         false
     }
 
-    /// The same for a query.
-    fn query_reads_history(&self, _query: &[u8]) -> bool {
+    /// Whether a query reads more than a page of rows in RAM. It then runs on a snapshot, so that no command waits.
+    fn is_long(&self, _query: &[u8]) -> bool {
         false
     }
 
-    /// Whether a query would wait for an index that is still being built. A node refuses it, so that another answers.
+    /// Whether a long query would wait for an index that is still being built. A node refuses it, so that another answers.
     fn is_premature(&self, _query: &[u8]) -> bool {
         false
     }

@@ -8,10 +8,11 @@ use imbl::OrdMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::changes::{Changes, Part, WriteChange};
+use crate::changes::{Changes, Part, Unsaved, WriteChange};
 use crate::record::{
     CorruptRecord, Record, TableId, decode, decode_key, encode, encode_key, put_key, put_value,
 };
+use crate::steps;
 
 /// An ordered map that tracks dirty keys. [`Table::take_changes`] clones each changed value, so put large
 /// values that change often in an `Arc`.
@@ -19,7 +20,7 @@ use crate::record::{
 pub struct Table<K: Ord + Clone, V: Clone> {
     id: TableId,
     rows: OrdMap<K, V>,
-    changed: BTreeSet<K>,
+    changed: Unsaved<BTreeSet<K>>,
 }
 
 impl<K, V> Table<K, V>
@@ -29,7 +30,7 @@ where
 {
     /// An empty table. The id is part of the format on disk, and unique within a state machine.
     pub fn new(id: TableId) -> Self {
-        Table { id, rows: OrdMap::new(), changed: BTreeSet::new() }
+        Table { id, rows: OrdMap::new(), changed: Unsaved::default() }
     }
 
     /// The table's id.
@@ -54,47 +55,48 @@ where
 
     /// The row of a key.
     pub fn get(&self, key: &K) -> Option<&V> {
+        steps::count(1);
         self.rows.get(key)
     }
 
     /// Whether the key is present.
     pub fn contains_key(&self, key: &K) -> bool {
-        self.rows.contains_key(key)
+        self.get(key).is_some()
     }
 
     /// Writes a row and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.changed.insert(key.clone());
+        self.changed.0.insert(key.clone());
         self.rows.insert(key, value)
     }
 
     /// Updates a row in place, if it exists, and returns the closure's result.
     pub fn update<T>(&mut self, key: &K, change: impl FnOnce(&mut V) -> T) -> Option<T> {
         let row = self.rows.get_mut(key)?;
-        self.changed.insert(key.clone());
+        self.changed.0.insert(key.clone());
         Some(change(row))
     }
 
     /// Removes a row and returns it.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let old = self.rows.remove(key)?;
-        self.changed.insert(key.clone());
+        self.changed.0.insert(key.clone());
         Some(old)
     }
 
     /// Iterates in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
-        self.rows.iter()
+        self.rows.iter().inspect(|_| steps::count(1))
     }
 
     /// The rows of a range of keys, in order.
     pub fn range<R: RangeBounds<K>>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &V)> {
-        self.rows.range(range)
+        self.rows.range(range).inspect(|_| steps::count(1))
     }
 
     /// Moves what changed since the last call to the end of `changes`.
     pub fn take_changes(&mut self, changes: &mut Changes) {
-        let changed = std::mem::take(&mut self.changed).into_iter().map(|key| {
+        let changed = std::mem::take(&mut self.changed.0).into_iter().map(|key| {
             let value = self.rows.get(&key).cloned();
             (key, value)
         });

@@ -13,8 +13,6 @@ pub const DETAILS_BYTES_MAX: u64 = 4 << 30;
 /// A page with descriptions ends at the item that reaches this size. A full page without them has at most 2.4 MB,
 /// so both fit into a gRPC message.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
-/// A search of a seller's own items ends its page after this many. Each costs microseconds, which other calls wait for.
-pub(crate) const OWN_ITEMS_TESTED: usize = 1_024;
 /// Maximum votes.
 pub const VOTES_MAX: usize = 50_000_000;
 /// Maximum held reservations. Before cluster version 6, retained ended ones count too.

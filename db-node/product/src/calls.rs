@@ -1,7 +1,7 @@
 //! The table of calls: one row for each command and query of `product.proto`.
 
 use agora_machine::OnFullDisk::{Refused, Runs};
-use agora_machine::Reads::{History, Memory};
+use agora_machine::Reads::{History, Index, Memory};
 use agora_machine::Sender::{Frontend, Operator};
 use agora_machine::{CommandRow, EDITS, FIRST_CLUSTER_VERSION as FIRST, ORDERS, QUOTES, QueryRow};
 use agora_proto::common::Role::{Buyer, Seller};
@@ -63,17 +63,17 @@ pub fn query_row(query: &query::Body) -> QueryRow {
     use query::Body::*;
     let (since, sender, reads) = match query {
         GetItems(_) => (FIRST, Frontend, Memory),
-        Search(_) => (FIRST, Frontend, Memory),
+        Search(_) => (FIRST, Frontend, Index),
         ListItemsOfSeller(_) => (FIRST, Frontend, Memory),
         GetSellerRating(_) => (FIRST, Frontend, Memory),
         GetTotals(_) => (FIRST, Frontend, Memory),
         ListSold(_) => (FIRST, Frontend, History),
-        TextSearch(_) => (FIRST, Frontend, Memory),
+        TextSearch(_) => (FIRST, Frontend, Index),
         GetDescribedItems(_) => (FIRST, Frontend, Memory),
         ListDescribedItems(_) => (FIRST, Frontend, Memory),
-        SortedSearch(_) => (FIRST, Frontend, Memory),
+        SortedSearch(_) => (FIRST, Frontend, Index),
         ListCategories(_) => (FIRST, Frontend, Memory),
-        SearchItemsOfSeller(_) => (FIRST, Frontend, Memory),
+        SearchItemsOfSeller(_) => (FIRST, Frontend, Index),
         GetCurrency(_) => (QUOTES, Frontend, Memory),
     };
     QueryRow { since, sender, reads }

@@ -46,9 +46,11 @@ impl ProductDb {
             created = books.items;
         });
         self.duplicates.insert(key, &item, details.as_ref());
+        let item = Item { created, listing: self.listing_of(item.seller), ..item };
+        self.search.insert(key, &item, details.as_ref());
         self.details.set(key, details);
         self.by_seller.insert(item.seller, key);
-        self.items.insert(key, Item { created, listing: self.listing_of(item.seller), ..item });
+        self.items.insert(key, item);
         self.move_units(key, Movement::List, command.quantity);
         Ok(registered(key, command.quantity, false))
     }
@@ -113,10 +115,8 @@ impl ProductDb {
         self.details.check_room(old_details, details.as_ref())?;
         self.duplicates.remove(key, &old, old_details);
         self.duplicates.insert(key, &new, details.as_ref());
-        if old.is_searchable() {
-            self.search.remove(key, &old, old_details);
-            self.search.insert(key, &new, details.as_ref());
-        }
+        self.search.remove(key, &old, old_details);
+        self.search.insert(key, &new, details.as_ref());
         self.details.set(key, details);
         // A delta holds no text, so the whole row is written.
         self.items.insert(key, new.clone());
@@ -124,7 +124,7 @@ impl ProductDb {
     }
 
     pub(crate) fn withdraw_items(&mut self, seller: u64) -> Result<Body, Refusal> {
-        let own: Vec<_> = self.by_seller.after(&self.items, seller, None).take(SWEEP_MOST + 1).collect();
+        let own: Vec<_> = self.by_seller.after(seller, None).take(SWEEP_MOST + 1).collect();
         for key in own.iter().take(SWEEP_MOST) {
             self.remove_item(seller, *key)?;
         }
@@ -140,13 +140,12 @@ impl ProductDb {
             (Some(_), _) => {}
         }
         let listing = self.listing_of(seller);
-        let batch: Vec<_> =
-            self.by_seller.after(&self.items, seller, after.map(ItemKey::from)).take(SWEEP_MOST).collect();
+        let batch: Vec<_> = self.by_seller.after(seller, after.map(ItemKey::from)).take(SWEEP_MOST).collect();
         for key in &batch {
             self.items.update(key, |item| {
                 let was_searchable = item.is_searchable();
                 item.listing = listing;
-                self.search.update(*key, was_searchable, item, self.details.get(*key));
+                self.search.update(*key, was_searchable, item);
             });
         }
         Body::Suspension(proto::Suspension { next: batch.get(SWEEP_MOST - 1).map(|last| (*last).into()) })
@@ -182,6 +181,7 @@ impl ProductDb {
         self.by_seller.remove(seller, key);
         self.items.update(&key, |item| {
             self.duplicates.remove(key, item, self.details.get(key));
+            self.search.remove(key, item, self.details.get(key));
             item.listing = Listing::Removed;
         });
         self.details.set(key, None);

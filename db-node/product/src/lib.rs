@@ -12,7 +12,7 @@
 //! Invariants:
 //!
 //! - Units listed = on sale + reserved + sold.
-//! - An item is in the search index exactly while it is shown to buyers and in stock.
+//! - Buyers find an item exactly while it is shown to buyers and in stock.
 //! - Item numbers are never reused.
 //! - A committed reservation is kept until a frontend reports that its purchase has ended.
 //! - A purchase line is returned at most once.

@@ -1,15 +1,17 @@
 //! Item queries: lookup, search and listing by seller. None returns removed or suspended items.
 
+use std::collections::BTreeSet;
+
 use agora_machine::Order;
 use agora_proto::common::{ItemId, Refusal};
-use agora_proto::limits::{PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
+use agora_proto::limits::{LIKE_TEXTS, PAGE_ITEMS_MAX, SEARCH_TEXT_CHARS};
 use agora_proto::v1::product::{self as proto, PriceCursor, Sort, sorted_search};
 use prost::Message;
 
-use crate::bounds::{OWN_ITEMS_TESTED, PAGE_BYTES};
+use crate::bounds::PAGE_BYTES;
 use crate::rows::details::View;
 use crate::rows::item::{Item, ItemKey};
-use crate::search::{Corpus, KeywordQuery, Match, PriceKey, TextFilter, TextQuery};
+use crate::search::{Corpus, KeywordQuery, Match, PriceKey, TextQuery};
 use crate::state::ProductDb;
 use crate::validate;
 
@@ -31,6 +33,12 @@ impl Found {
         Ok(Found { keys: ids.iter().copied().map(ItemKey::from).collect(), ..Found::default() })
     }
 
+    fn by_id(mut keys: impl Iterator<Item = ItemKey>, limit: usize) -> Self {
+        let page = Vec::from_iter(keys.by_ref().take(limit));
+        let next_item = keys.next().and(page.last()).map(|last| ItemId::from(*last));
+        Found { keys: page, next_item, ..Found::default() }
+    }
+
     fn ranked((keys, next): (Vec<ItemKey>, Option<Match>)) -> Self {
         let next_search = next.map(|Match { matched, created }| proto::SearchCursor { matched, created });
         Found { keys, next_search, ..Found::default() }
@@ -41,6 +49,7 @@ impl Found {
 pub fn needs_text_index(query: &proto::query::Body) -> bool {
     match query {
         proto::query::Body::TextSearch(_) => true,
+        proto::query::Body::SearchItemsOfSeller(query) => query.like.is_empty() && query.ids.is_empty(),
         proto::query::Body::SortedSearch(query) => {
             query.sort() != Sort::Relevance || matches!(query.search, Some(sorted_search::Search::Text(_)))
         }
@@ -83,35 +92,45 @@ impl ProductDb {
     }
 
     fn corpus(&self) -> Corpus<'_> {
-        Corpus { index: &self.search, items: &self.items, details: &self.details }
+        Corpus::new(&self.search, &self.items, &self.details)
     }
 
     /// A seller's items by id, including sold-out ones.
     pub(crate) fn items_of_seller(&self, query: &proto::ListItemsOfSeller) -> Result<Found, Refusal> {
         let limit = validate::limit(query.limit)?;
-        let own = self.by_seller.after(&self.items, query.seller_id, query.after.map(ItemKey::from));
-        // One extra result tells whether another page follows.
-        let mut keys: Vec<ItemKey> = own.take(limit + 1).collect();
-        let more = keys.len() > limit;
-        keys.truncate(limit);
-        let next_item = keys.last().filter(|_| more).map(|last| ItemId::from(*last));
-        Ok(Found { keys, next_item, ..Found::default() })
+        Ok(Found::by_id(self.by_seller.after(query.seller_id, query.after.map(ItemKey::from)), limit))
     }
 
-    /// Those that have every word of a text. The text index lacks sold-out items, so this tests the rows.
-    pub(crate) fn search_of_seller(&self, query: &proto::SearchItemsOfSeller) -> Result<Found, Refusal> {
-        let page = query.page.unwrap_or_default();
-        let (limit, filter) = (validate::limit(page.limit)?, TextFilter::new(search_text(&query.text)?));
-        let own = self.by_seller.after(&self.items, page.seller_id, page.after.map(ItemKey::from));
-        let (mut found, mut last) = (Found::default(), None);
-        for (tested, key) in own.enumerate() {
-            let is_match = self.items.get(&key).is_some_and(|it| filter.matches(it, self.details.get(key)));
-            if tested == OWN_ITEMS_TESTED || is_match && found.keys.len() == limit {
-                return Ok(Found { next_item: last, ..found });
-            }
-            found.keys.extend(is_match.then_some(key));
-            last = Some(key.into());
+    /// Those that have every word of a text, or else those that are like any of several.
+    pub(crate) fn search_of_seller(&self, query: proto::SearchItemsOfSeller) -> Result<Found, Refusal> {
+        let proto::ListItemsOfSeller { seller_id: seller, limit, after } = query.page.unwrap_or_default();
+        let after = after.map(ItemKey::from);
+        if !query.like.is_empty() || !query.ids.is_empty() {
+            return self.items_like(seller, after, validate::limit(limit)?, &query);
         }
+        let search = Some(proto::Search { limit, ..Default::default() });
+        let text = text_query(proto::TextSearch { search, text: query.text, ..Default::default() })?;
+        let (text, own) = (TextQuery { seller: Some(seller), ..text }, self.by_seller.after(seller, after));
+        let (keys, next) = self.corpus().find_by_id(&text, after, own);
+        Ok(Found { keys, next_item: next.map(ItemId::from), ..Found::default() })
+    }
+
+    fn items_like(
+        &self,
+        seller: u64,
+        after: Option<ItemKey>,
+        limit: usize,
+        proto::SearchItemsOfSeller { like, ids, .. }: &proto::SearchItemsOfSeller,
+    ) -> Result<Found, Refusal> {
+        if like.len().max(ids.len()) > LIKE_TEXTS {
+            return Err(Refusal::field("like", format!("at most {LIKE_TEXTS} texts, and as many ids")));
+        }
+        let follows = |key: &ItemKey| Some(*key) > after;
+        let like_one = |text| self.duplicates.like(seller, text, after.unwrap_or_default()).filter(follows);
+        let mut keys = BTreeSet::from_iter(ids.iter().copied().map(ItemKey::from).filter(follows));
+        keys.extend(like.iter().flat_map(|text| like_one(text).take(limit + 1)));
+        let mut found = Found::by_id(keys.into_iter(), limit);
+        found.keys.retain(|key| self.own(seller, *key).is_ok());
         Ok(found)
     }
 
@@ -160,16 +179,13 @@ fn keyword_query(query: &proto::Search) -> Result<KeywordQuery, Refusal> {
     })
 }
 
-fn search_text(text: &str) -> Result<&str, Refusal> {
-    if text.chars().count() > SEARCH_TEXT_CHARS {
+fn text_query(query: proto::TextSearch) -> Result<TextQuery, Refusal> {
+    if query.text.chars().count() > SEARCH_TEXT_CHARS {
         return Err(Refusal::field("q", format!("at most {SEARCH_TEXT_CHARS} characters")));
     }
-    Ok(text)
-}
-
-fn text_query(query: proto::TextSearch) -> Result<TextQuery, Refusal> {
     Ok(TextQuery {
-        text: search_text(&query.text)?.to_owned(),
+        text: query.text,
+        seller: None,
         base: keyword_query(&query.search.unwrap_or_default())?,
         price_cents: query.min_price_cents..=query.max_price_cents.unwrap_or(u64::MAX),
         condition: query.condition.map(validate::condition).transpose()?,

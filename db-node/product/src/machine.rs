@@ -112,7 +112,7 @@ impl StateMachine for ProductDb {
 
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         let (index, cutoff) = (&self.search.keywords, self.books().items.saturating_sub(CHECKSUMMED_NEWEST));
-        let newest = index.keys.iter().skip_while(move |(created, _)| *created <= cutoff);
+        let newest = index.searchable().skip_while(move |(created, _)| *created <= cutoff);
         Box::new(index.records().chain(newest.filter_map(|(created, key)| {
             let value = self.items.get(key)?.to_proto(*key).encode_to_vec().into();
             Some(Record { key: created.to_be_bytes().to_vec().into(), value })
@@ -139,8 +139,8 @@ impl StateMachine for ProductDb {
         })
     }
 
-    fn query_reads_history(&self, query: &[u8]) -> bool {
-        peek_row(query).is_some_and(|row| row.reads == Reads::History)
+    fn is_long(&self, query: &[u8]) -> bool {
+        peek_row(query).is_some_and(|row| row.reads != Reads::Memory)
     }
 
     fn is_premature(&self, query: &[u8]) -> bool {
@@ -281,7 +281,7 @@ impl ProductDb {
                 .items_of_seller(&list)
                 .map(|found| Body::DescribedItemPage(self.with_descriptions(found))),
             query::Body::SearchItemsOfSeller(search) => {
-                self.search_of_seller(&search).map(|it| Body::DescribedItemPage(self.with_descriptions(it)))
+                self.search_of_seller(search).map(|it| Body::DescribedItemPage(self.with_descriptions(it)))
             }
             query::Body::ListCategories(list) => {
                 self.category_names.page(list.limit, list.after).map(Body::CategoryPage)

@@ -158,12 +158,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_list_of_sales_reads_history() {
+    fn a_list_of_sales_is_long_and_a_lookup_is_not() {
         let bodies = [query::Body::ListSold(ListSold::default()), query::Body::GetItems(GetItems::default())];
         assert_eq!(
-            bodies
-                .map(|body| crate::ProductDb::default()
-                    .query_reads_history(&Query::from(body).encode_to_vec())),
+            bodies.map(|body| crate::ProductDb::default().is_long(&Query::from(body).encode_to_vec())),
             [true, false]
         );
     }

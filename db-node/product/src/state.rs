@@ -42,8 +42,7 @@ pub mod table {
 
 /// The product database.
 ///
-/// It clones in constant time. Tables and most indexes are copy-on-write, and a clone rebuilds the other
-/// indexes on first use.
+/// It clones in constant time, since tables and indexes are copy-on-write.
 #[derive(Clone, Debug)]
 pub struct ProductDb {
     pub(crate) answers: DedupTable,

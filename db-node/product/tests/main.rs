@@ -1,6 +1,7 @@
 //! The integration tests, in one binary so that they compile and link once.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may fail")]
 
+mod bounded;
 mod common;
 mod dedup;
 mod details;

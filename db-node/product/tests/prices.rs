@@ -59,6 +59,7 @@ fn pages_are_complete_and_in_order_with_bounded_work() {
         shop.described(product::query::Body::SortedSearch(product::SortedSearch { search, sort, after }))
     };
     assert!(first_page(None).items.is_empty() && first_page(None).next_price.is_some());
+    assert!(agora_machine::steps::of(|| drop(first_page(None))) < ITEMS as usize / 2);
     let beyond = PriceCursor { price_cents: u64::MAX, created: u64::MAX };
     assert_eq!(first_page(Some(beyond)), product::DescribedItemPage::default());
 }

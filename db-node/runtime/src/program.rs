@@ -10,7 +10,6 @@ use nix::sys::stat::{Mode, umask};
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::config::Role;
 use crate::log_queue::flush_log;
 use crate::logging::{log_to, queued_stderr};
 
@@ -61,14 +60,14 @@ pub fn name_process(name: &str) {
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Milliseconds for which a product node's mimalloc keeps freed memory (ten times as long for large blocks).
+/// Milliseconds for which a server's mimalloc keeps freed memory (ten times as long for large blocks).
 /// It is an environment variable because no safe API sets it.
 ///
-/// Where the kernel always uses huge pages, each purge splits one. With the default of 10, a grown state ends up
-/// in small pages, which slows search. The cost is a quarter more memory at a million items.
+/// With the default of 10, the request path gives its memory back and faults it in again all the time. Each purge also
+/// splits a huge page, which slows search. The cost is a quarter more memory at a million items.
 const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "2000");
 
-/// The environment variable and value to set when spawning a process of this role, unless it is already set.
-pub fn allocator_setting(role: Role) -> Option<(&'static str, &'static str)> {
-    (role == Role::Product && std::env::var_os(PURGE_DELAY.0).is_none()).then_some(PURGE_DELAY)
+/// The environment variable and value to set when spawning a server, unless it is already set.
+pub fn allocator_setting() -> Option<(&'static str, &'static str)> {
+    std::env::var_os(PURGE_DELAY.0).is_none().then_some(PURGE_DELAY)
 }

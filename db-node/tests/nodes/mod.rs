@@ -104,7 +104,7 @@ impl Nodes {
 
     pub fn command(&self, role: Role, name: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_db-node"));
-        command.args(self.arguments(role, name)).envs(allocator_setting(role));
+        command.args(self.arguments(role, name)).envs(allocator_setting());
         command.stdin(Stdio::null()).env(
             "AGORA_LOG",
             "error,agora_group_sequencer=info,agora_db_node::repair=info,agora_group_raft::election=info,\

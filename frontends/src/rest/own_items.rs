@@ -45,7 +45,11 @@ pub async fn list(context: Context, caller: Caller, query: RawQuery) -> Result<J
         let page = Some(ListItemsOfSeller { seller_id: caller.user.id, limit, after });
         let query = match page.filter(|_| text.is_empty()) {
             Some(page) => Query::ListDescribedItems(page),
-            None => Query::SearchItemsOfSeller(SearchItemsOfSeller { page, text: text.clone() }),
+            None => Query::SearchItemsOfSeller(SearchItemsOfSeller {
+                page,
+                text: text.clone(),
+                ..Default::default()
+            }),
         };
         DescribedItemPage { items, next_item: after, .. } =
             lookup::page(&context.databases, context.deadline, query).await?;

@@ -26,7 +26,7 @@ use crate::rest::query::{NoQuery, RawQuery, number, single, string};
 use crate::rest::types::{CONDITIONS, Item, ItemPage, Keyword};
 
 /// The database bounds each scan of a text search. An empty page is continued up to this many times.
-pub const SCANS_MAX: usize = 32;
+pub const SCANS_MAX: usize = 8;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -129,6 +129,46 @@ async fn an_update_is_planned_with_old_and_new_values_once_the_stock_is_chosen()
 }
 
 #[tokio::test]
+async fn a_plan_fetches_each_item_that_a_row_may_be_meant_for() {
+    let (seller, category) = (User::seller(&shared()).await, category());
+    let mut ids = Vec::new();
+    for (title, sku) in [("Red  LAMP", ""), ("Caf&eacute; mug", ""), ("Jug", "0017"), ("Vase", "V-1")] {
+        let mut item = lamp(category);
+        (item["title"], item["sku"]) = (title.into(), sku.into());
+        ids.push(seller.sell(item).await);
+    }
+    let plan = async |file: String| {
+        seller.api.call("POST", "/import-plan?update=true").body(file).send().await.ok(200)
+    };
+    // As many rows as one query takes, with the longest texts.
+    let long = |n: u32| format!("{n:🔦>255},{n:🔦>64},1\n");
+    let others = String::from_iter((0..40).map(long));
+    for (file, id) in [
+        ("Title,Price\nred  lamp,1".to_owned(), &ids[0]),
+        ("Title,Price\nCafé mug,1".to_owned(), &ids[1]),
+        ("SKU,Price\n0017,1".to_owned(), &ids[2]),
+        (format!("item_id,Price\n{},1", ids[3]), &ids[3]),
+    ] {
+        let plan = plan(file).await;
+        assert_eq!((&plan["updates"][0]["item_id"], &plan["pending"]), (&json!(id), &json!([])), "{plan}");
+    }
+    let rewritten = plan("SKU,Price\n17,1".into()).await;
+    assert!(rewritten["problems"][0]["detail"].as_str().unwrap().contains("leading zeros"), "{rewritten}");
+    let path = "/import-plan?update=true&default_quantity=1";
+    let many = seller
+        .api
+        .call("POST", path)
+        .body(format!("Title,SKU,Price\n{others}Urn,V-1,1"))
+        .send()
+        .await
+        .ok(200);
+    assert_eq!(
+        (&many["updates"][0]["item_id"], many["pending"].as_array().unwrap().len()),
+        (&json!(ids[3]), 40)
+    );
+}
+
+#[tokio::test]
 async fn a_sale_that_will_end_is_planned_only_by_choice() {
     let seller = User::seller(&shared()).await;
     let file = "Title,Price,Sale price,Sale ends,Qty\nMug,9,7,2999-01-01,1".to_owned();

@@ -36,7 +36,7 @@ fn complete_order(purchase: u8, lines: &[(u64, u32)], details: Vec<LineDetails>)
 impl Subject {
     fn ask_v1(&self, question: v1::query::Body) -> Result<v1::response::Body, Code> {
         let query = v1::Query::from(question).encode_to_vec();
-        assert!(self.db.query_reads_history(&query));
+        assert!(self.db.is_long(&query));
         body(&self.db.query(Timestamp(self.now), &query).unwrap())
     }
 

@@ -1,6 +1,7 @@
 //! Example-based tests and their harness. `random` checks against a model.
 
 mod accounts;
+mod bounded;
 mod calls;
 mod carts;
 mod checkout;

@@ -50,7 +50,6 @@ impl MachineKind {
 pub(crate) trait AnyMachine: FrozenState {
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes>;
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
-    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>>;
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
     fn news(&self) -> &[u64];
     fn take_changes(&mut self) -> Changes;
@@ -59,7 +58,7 @@ pub(crate) trait AnyMachine: FrozenState {
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
     fn history_rows(&mut self) -> Vec<&mut HistoryRows>;
     fn command_reads_history(&self, command: &[u8]) -> bool;
-    fn query_reads_history(&self, query: &[u8]) -> bool;
+    fn is_long(&self, query: &[u8]) -> bool;
     fn is_premature(&self, query: &[u8]) -> bool;
     fn cloned(&self) -> Box<dyn AnyMachine>;
     /// Takes a snapshot in constant time.
@@ -72,9 +71,6 @@ impl<M: StateMachine> AnyMachine for M {
     }
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
         StateMachine::query(self, local_now, query)
-    }
-    fn query_all(&self, local_now: Timestamp, queries: &[&[u8]]) -> Vec<Result<Bytes, Malformed>> {
-        StateMachine::query_all(self, local_now, queries)
     }
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
         StateMachine::maintenance(self, local_now)
@@ -100,8 +96,8 @@ impl<M: StateMachine> AnyMachine for M {
     fn command_reads_history(&self, command: &[u8]) -> bool {
         StateMachine::command_reads_history(self, command)
     }
-    fn query_reads_history(&self, query: &[u8]) -> bool {
-        StateMachine::query_reads_history(self, query)
+    fn is_long(&self, query: &[u8]) -> bool {
+        StateMachine::is_long(self, query)
     }
     fn is_premature(&self, query: &[u8]) -> bool {
         StateMachine::is_premature(self, query)

@@ -6,7 +6,6 @@ use std::thread::JoinHandle;
 use agora_broadcast::Slot;
 use agora_group_replica::handle::{Failure, Query};
 use agora_group_replica::replica::Replica;
-use agora_group_replica::replica::history::catch_history_failure;
 use agora_machine::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -51,17 +50,11 @@ fn run(replica: &Replica, applied: &Applied, jobs: &Mutex<mpsc::Receiver<ReadJob
         // One thread blocks on the queue, the others on its lock.
         let job = jobs.lock().blocking_recv();
         let Some(ReadJob { slot, now, queries }) = job else { return };
-        let reached = applied.wait(slot).is_ok();
-        for Query { query, answer } in queries {
-            let result = match reached {
-                true => match catch_history_failure(|| replica.query(now, &query)) {
-                    Ok(answered) => answered.map_err(|malformed| Failure::Malformed(malformed.0)),
-                    Err(error) => Err(Failure::Unavailable(error.to_string())),
-                },
-                false => Err(Failure::Unavailable("this node is stopping".into())),
-            };
-            // The client may have given up.
-            let _ = answer.send(result);
+        if applied.wait(slot).is_ok() {
+            replica.answer(now, queries);
+        } else {
+            let stopping = Failure::Unavailable("this node is stopping".into());
+            queries.into_iter().for_each(|query| _ = query.answer.send(Err(stopping.clone())));
         }
     }
 }

@@ -22,6 +22,9 @@ pub const DUE_BY_CLOCK: &str = "due-by-clock";
 /// A query for this name is premature while the counter [`INDEX_BUILT`] is zero, like a text search after a restart.
 pub const NEEDS_INDEX: &str = "needs-index";
 pub const INDEX_BUILT: &str = "index-built";
+/// A long query of this counter goes on until its test has come to [`MEETING`] twice.
+pub const ENDLESS: &str = "endless";
+pub static MEETING: std::sync::Barrier = std::sync::Barrier::new(2);
 
 /// The command "NAME NUMBER" adds `NUMBER * VERSION` and returns the new value. The query "NAME" returns the
 /// value.
@@ -87,10 +90,18 @@ impl StateMachine for Counters {
             return Ok(local_now.0.to_string().into());
         }
         let name = std::str::from_utf8(query).map_err(|_| Malformed("not text".into()))?;
+        if name == ENDLESS {
+            // Once it has begun, and until it may end.
+            _ = (MEETING.wait(), MEETING.wait());
+        }
         if name.starts_with(SLOW) {
             std::thread::sleep(std::time::Duration::from_micros(30));
         }
         Ok(self.value(name).to_string().into())
+    }
+
+    fn is_long(&self, query: &[u8]) -> bool {
+        [NEEDS_INDEX, ENDLESS].map(str::as_bytes).contains(&query)
     }
 
     fn is_premature(&self, query: &[u8]) -> bool {

@@ -114,3 +114,18 @@ fn a_snapshot_with_a_refund_beyond_its_charge_is_refused() {
     loader.add(Entry::new("t".into(), 4, State::Approved, Some("a".into()))).unwrap();
     assert_eq!(loader.post(refund), Err("refund \"r\" exceeds its charge".into()));
 }
+
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "only debug builds count steps")]
+fn every_query_takes_a_few_steps() {
+    let mut ledger = at_version(12);
+    for id in (0..100).map(|number| format!("t{number}")) {
+        authorize(&mut ledger, &id, 10, "approved").unwrap();
+        refund(&mut ledger, &id, &format!("{id}.1"), 1).unwrap();
+    }
+    let witness = Query { body: Some(agora_proto::ledger::query::Body::VerifyWitness("t7".into())) };
+    for query in [requests::get_totals(), requests::get_refund_total(), witness] {
+        let taken = agora_machine::steps::of(|| assert!(ask(&ledger, query).is_ok()));
+        assert!((1..=10).contains(&taken), "{taken}");
+    }
+}

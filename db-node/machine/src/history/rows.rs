@@ -9,8 +9,9 @@ use byteview::ByteView;
 use imbl::OrdMap;
 
 use super::store::{History, HistoryView, Order};
-use crate::changes::{Changes, HistoryPart};
+use crate::changes::{Changes, HistoryPart, Unsaved};
 use crate::record::{KEY_BYTES_MAX, Record, TableId};
+use crate::steps;
 
 /// Memory of a buffered row besides its bytes.
 const ROW_OVERHEAD_BYTES: usize = 120;
@@ -45,7 +46,7 @@ pub struct HistoryRows {
     buffer: OrdMap<Key, Option<ByteView>>,
     /// Overwritten rows count again, so that it also bounds what was written since the last flush.
     buffered_bytes: usize,
-    changed: BTreeMap<Key, Option<ByteView>>,
+    changed: Unsaved<BTreeMap<Key, Option<ByteView>>>,
 }
 
 impl HistoryRows {
@@ -61,6 +62,7 @@ impl HistoryRows {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
+        steps::count(1);
         match self.buffer.get(&Key::from(key)) {
             Some(buffered) => buffered.as_deref().map(Bytes::copy_from_slice),
             None => self.stored.as_ref().filter(|_| key.len() <= KEY_BYTES_MAX)?.get(key),
@@ -70,7 +72,7 @@ impl HistoryRows {
     /// Writes a row, or removes it.
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         let (key, value) = (Key::from(key), value.map(ByteView::from));
-        self.changed.insert(key.clone(), value.clone());
+        self.changed.0.insert(key.clone(), value.clone());
         self.buffer(key, value);
     }
 
@@ -114,6 +116,7 @@ impl HistoryRows {
         let (mut buffered, mut stored) = (buffered.peekable(), stored.into_iter().flatten().peekable());
         Box::new(std::iter::from_fn(move || {
             loop {
+                steps::count(1);
                 let Some((Key { bytes: key, .. }, _)) = buffered.peek() else { return stored.next() };
                 let stored_comes = stored.peek().map_or(Ordering::Greater, |row| match order {
                     Order::Ascending => row.key[..].cmp(key),
@@ -141,7 +144,7 @@ impl HistoryRows {
 
     /// Moves what changed since the last call to the end of `changes`.
     pub fn take_changes(&mut self, changes: &mut Changes) {
-        let rows = std::mem::take(&mut self.changed).into_iter().map(|(key, value)| (key.bytes, value));
+        let rows = std::mem::take(&mut self.changed.0).into_iter().map(|(key, value)| (key.bytes, value));
         changes.push_history(HistoryPart { is_index: self.id.0 >= FIRST_INDEX, rows: rows.collect() });
     }
 
@@ -175,7 +178,7 @@ impl HistoryRows {
         }
         self.renew_view();
         (self.buffer, self.buffered_bytes) = Default::default();
-        for (key, value) in self.changed.clone() {
+        for (key, value) in self.changed.0.clone() {
             self.buffer(key, value);
         }
     }

@@ -39,12 +39,6 @@ fn main() {
     applied("register items", &mut db, 1..items + 1, |at, _| market.register(at, random));
     let memory = (resident_bytes() - before) / items as f64;
     println!("{:<44} {memory:>10.0} bytes of memory an item, with its deduplication entry", "");
-    // A clone builds its own text index on first use.
-    let (indexed, before, watch) = (db.clone(), resident_bytes(), Watch::of_thread());
-    indexed.query(Timestamp(0), &text::query("", None)).expect("a search");
-    watch.elapsed().report("build the text index", items as usize);
-    println!("{:<44} {:>10.0} bytes of memory an item", "", (resident_bytes() - before) / items as f64);
-    drop(indexed);
     applied("change prices and stock", &mut db, items + 1..items + 200_001, |at, db| {
         market.change(at, db, random)
     });

@@ -9,7 +9,7 @@ use smallstr::SmallString;
 use crate::rows::keywords::Keywords;
 
 /// Ordered like item ids. Packed, since several indexes hold one for each item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(C, packed(4))]
 pub struct ItemKey {
     pub category: u32,

@@ -31,7 +31,7 @@ pub struct KeywordIndex {
     pub all: Arc<Posting>,
     categories: Lists<u32>,
     keywords: Lists<Keyword>,
-    /// By creation number.
+    /// All offered items, by creation number.
     pub keys: DenseMap<u64, ItemKey>,
 }
 
@@ -42,7 +42,7 @@ impl KeywordIndex {
         let mut keywords = HashMap::<_, Vec<_>, _>::default();
         let mut by_age = Vec::with_capacity(items.len());
         for (key, item) in items.iter() {
-            by_age.push((item.created, key, item.is_searchable()));
+            by_age.push((item.created, key, item.is_offered(), item.is_searchable()));
             if item.is_searchable() {
                 categories.entry(key.category).or_default().push(item.created);
                 for keyword in item.keywords.folded() {
@@ -54,12 +54,21 @@ impl KeywordIndex {
         if let Some(pair) = by_age.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(pair[1].1);
         }
-        by_age.retain(|(.., is_searchable)| *is_searchable);
-
-        let all = Posting::from_sorted(&Vec::from_iter(by_age.iter().map(|(created, ..)| *created))).into();
+        let all = Posting::from_sorted(&Vec::from_iter(
+            by_age.iter().filter(|(.., is_searchable)| *is_searchable).map(|(created, ..)| *created),
+        ));
         let mut keys = DenseMap::default();
-        keys.extend(by_age.into_iter().map(|(created, key, _)| (created, key)));
-        Ok(KeywordIndex { all, categories: into_lists(categories), keywords: into_lists(keywords), keys })
+        keys.extend(
+            by_age
+                .into_iter()
+                .filter_map(|(created, key, is_offered, _)| is_offered.then_some((created, key))),
+        );
+        Ok(KeywordIndex {
+            all: all.into(),
+            categories: into_lists(categories),
+            keywords: into_lists(keywords),
+            keys,
+        })
     }
 
     pub fn insert(&mut self, key: ItemKey, item: &Item) {
@@ -68,7 +77,6 @@ impl KeywordIndex {
         for keyword in item.keywords.folded() {
             Arc::make_mut(self.keywords.entry(keyword[..].into()).or_default()).insert(item.created);
         }
-        self.keys.insert(item.created, key);
     }
 
     pub fn remove(&mut self, key: ItemKey, item: &Item) {
@@ -82,7 +90,11 @@ impl KeywordIndex {
                 self.keywords.remove(&*keyword);
             }
         }
-        self.keys.remove(&item.created);
+    }
+
+    /// The searchable items, by creation number.
+    pub fn searchable(&self) -> impl Iterator<Item = (u64, &ItemKey)> {
+        self.keys.iter().filter(|(created, _)| self.all.contains(*created))
     }
 
     pub fn category(&self, category: u32) -> Option<&Posting> {
@@ -117,7 +129,7 @@ impl KeywordIndex {
         let categories =
             sorted(&self.categories).map(|(category, list)| record(&category.to_be_bytes(), list));
         let keywords = sorted(&self.keywords).map(|(keyword, list)| record(keyword.as_bytes(), list));
-        let keys = self.keys.iter().map(|(created, key)| Record {
+        let keys = self.searchable().map(|(created, key)| Record {
             key: created.to_be_bytes().to_vec().into(),
             value: [u64::from(key.category), key.number].map(u64::to_be_bytes).concat().into(),
         });

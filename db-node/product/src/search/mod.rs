@@ -1,6 +1,7 @@
 //! Keyword search and text search, each over an inverted index, and an index by price.
 //!
-//! An item is indexed exactly while it is shown and in stock. Its document id is its creation number, which
+//! The text index has all offered items, and the others only the *searchable* ones, which are shown and in stock. An
+//! item's document id is its creation number, which
 //! never changes and also breaks ties in the ranking, so cursors are stable under inserts and removals.
 
 mod keyword;
@@ -22,8 +23,8 @@ pub use keyword::KeywordQuery;
 use prices::PriceIndex;
 pub use prices::PriceKey;
 pub use ranked::Match;
-use text::TextIndex;
-pub use text::{Corpus, TextFilter, TextQuery};
+use text::{Change, TextIndex};
+pub use text::{Corpus, TextQuery};
 
 #[derive(Clone, Debug, Default)]
 pub struct SearchIndex {
@@ -41,23 +42,32 @@ impl SearchIndex {
     }
 
     /// Follows a change of the item's stock or listing.
-    pub fn update(&mut self, key: ItemKey, was_searchable: bool, item: &Item, details: Option<&Details>) {
+    pub fn update(&mut self, key: ItemKey, was_searchable: bool, item: &Item) {
         match (was_searchable, item.is_searchable()) {
-            (false, true) => self.insert(key, item, details),
-            (true, false) => self.remove(key, item, details),
+            (false, true) => {
+                self.keywords.insert(key, item);
+                self.prices.insert(item);
+            }
+            (true, false) => self.hide(key, item),
             _ => {}
         }
     }
 
+    /// Adds an offered item.
     pub fn insert(&mut self, key: ItemKey, item: &Item, details: Option<&Details>) {
-        self.keywords.insert(key, item);
-        self.text.insert(item, details);
-        self.prices.insert(item);
+        self.keywords.keys.insert(item.created, key);
+        self.text.change(Change::Insert, item, details);
+        self.update(key, false, item);
     }
 
     pub fn remove(&mut self, key: ItemKey, item: &Item, details: Option<&Details>) {
+        self.keywords.keys.remove(&item.created);
+        self.text.change(Change::Remove, item, details);
+        self.hide(key, item);
+    }
+
+    fn hide(&mut self, key: ItemKey, item: &Item) {
         self.keywords.remove(key, item);
-        self.text.remove(item, details);
         self.prices.remove(item);
     }
 }

@@ -4,9 +4,10 @@
 //! once its page is final, and a write after a snapshot copies one segment instead of the whole list.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agora_machine::prefetch;
+use agora_machine::{prefetch, steps};
 use smallvec::SmallVec;
 
 use super::offsets::{Offsets, SEGMENT};
@@ -38,6 +39,17 @@ impl Posting {
         let set = |run: &[u64]| Arc::new(Offsets::from_sorted(run.iter().copied().map(offset).collect()));
         let runs = numbers.chunk_by(|a, b| a / SEGMENT == b / SEGMENT);
         Posting::Long(runs.map(|run| (run[0] / SEGMENT, set(run))).collect())
+    }
+
+    /// `numbers` may repeat.
+    pub(crate) fn from_unsorted(numbers: impl IntoIterator<Item = u64>) -> Self {
+        let mut segments = BTreeMap::<_, Vec<_>>::new();
+        numbers
+            .into_iter()
+            .for_each(|created| segments.entry(created / SEGMENT).or_default().push(offset(created)));
+        Posting::Long(
+            segments.into_iter().map(|(at, set)| (at, Arc::new(Offsets::from_unsorted(set)))).collect(),
+        )
     }
 
     pub fn insert(&mut self, created: u64) {
@@ -85,6 +97,10 @@ impl Posting {
         }
     }
 
+    pub fn contains(&self, created: u64) -> bool {
+        self.segment(created / SEGMENT).contains(offset(created))
+    }
+
     /// The newest non-empty segment below `end`.
     fn segment_before(&self, end: u64) -> Option<u64> {
         match self {
@@ -94,6 +110,7 @@ impl Posting {
     }
 
     pub fn segment(&self, segment: u64) -> Cow<'_, Offsets> {
+        steps::count(1);
         match self {
             Posting::Short(numbers) => {
                 Cow::Owned(Offsets::from_sorted(offsets_in(numbers, segment).collect()))
@@ -161,16 +178,6 @@ pub fn descending(segment: u64, offsets: &Offsets, before: u64) -> impl Iterator
 
 /// The union of the lists in one segment, optionally restricted to `within`.
 pub fn union<'a>(lists: &[&'a Posting], segment: u64, within: Option<&Offsets>) -> Cow<'a, Offsets> {
-    // A prefix may expand to thousands of short lists, so they share one set.
-    let (mut short, mut parts) = (Vec::new(), Vec::new());
-    for list in lists {
-        match (list, within) {
-            (Posting::Short(numbers), _) => short.extend(offsets_in(numbers, segment)),
-            (_, Some(within)) => parts.push(Cow::Owned(list.segment(segment).intersection(within))),
-            (_, None) => parts.push(list.segment(segment)),
-        }
-    }
-    short.retain(|offset| within.is_none_or(|within| within.contains(*offset)));
-    parts.push(Cow::Owned(Offsets::from_unsorted(short)));
-    Offsets::union(parts)
+    let sets = lists.iter().map(|list| list.segment(segment));
+    Offsets::union(sets.map(|set| within.map(|within| Cow::Owned(set.intersection(within))).unwrap_or(set)))
 }

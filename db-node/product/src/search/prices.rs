@@ -1,9 +1,8 @@
 //! The searchable items in order of price.
 
-use std::collections::BTreeSet;
-use std::sync::OnceLock;
+use std::ops::RangeInclusive;
 
-use agora_machine::DenseMap;
+use agora_machine::{DenseMap, SortedMap};
 use agora_proto::limits::PRICE_MAX_CENTS;
 
 use crate::rows::item::{Item, ItemKey};
@@ -13,7 +12,7 @@ const CREATED_MAX: u64 = (1 << CREATED_BITS) - 1;
 const _: () = assert!(PRICE_MAX_CENTS + 1 < 1 << (96 - CREATED_BITS));
 
 /// A price and a creation number, in that order. It takes 12 bytes, since every item has one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PriceKey([u32; 3]);
 
 impl PriceKey {
@@ -26,6 +25,11 @@ impl PriceKey {
 
     pub fn of(item: &Item) -> Self {
         PriceKey::new(item.price_cents, item.created)
+    }
+
+    /// The keys of these prices.
+    pub fn range(cents: &RangeInclusive<u64>) -> RangeInclusive<Self> {
+        PriceKey::new(*cents.start(), 0)..=PriceKey::new(*cents.end(), u64::MAX)
     }
 
     pub fn price_cents(self) -> u64 {
@@ -41,44 +45,35 @@ impl PriceKey {
     }
 }
 
-/// No command depends on it, so it is outside the state's checksum. A clone rebuilds it on first use.
-#[derive(Debug)]
-pub struct PriceIndex(OnceLock<BTreeSet<PriceKey>>);
-
-impl Default for PriceIndex {
-    fn default() -> Self {
-        PriceIndex(BTreeSet::new().into())
-    }
-}
-
-impl Clone for PriceIndex {
-    fn clone(&self) -> Self {
-        PriceIndex(OnceLock::new())
-    }
-}
+/// No command depends on it, so it is outside the state's checksum.
+#[derive(Clone, Debug, Default)]
+pub struct PriceIndex(SortedMap<PriceKey>);
 
 impl PriceIndex {
     pub fn build(items: &DenseMap<ItemKey, Item>) -> Self {
-        PriceIndex(index(items).into())
+        PriceIndex(
+            items
+                .iter()
+                .filter(|(_, item)| item.is_searchable())
+                .map(|(_, item)| PriceKey::of(item))
+                .collect(),
+        )
     }
 
-    pub fn keys(&self, items: &DenseMap<ItemKey, Item>) -> &BTreeSet<PriceKey> {
-        self.0.get_or_init(|| index(items))
+    pub fn range(
+        &self,
+        range: RangeInclusive<PriceKey>,
+    ) -> impl DoubleEndedIterator<Item = PriceKey> + use<'_> {
+        self.0.range(range).map(|(key, ())| *key)
     }
 
     pub fn insert(&mut self, item: &Item) {
-        if let Some(keys) = self.0.get_mut().filter(|_| item.is_searchable()) {
-            keys.insert(PriceKey::of(item));
+        if item.is_searchable() {
+            self.0.insert(PriceKey::of(item));
         }
     }
 
     pub fn remove(&mut self, item: &Item) {
-        if let Some(keys) = self.0.get_mut() {
-            keys.remove(&PriceKey::of(item));
-        }
+        self.0.remove(PriceKey::of(item));
     }
-}
-
-fn index(items: &DenseMap<ItemKey, Item>) -> BTreeSet<PriceKey> {
-    items.iter().filter(|(_, item)| item.is_searchable()).map(|(_, item)| PriceKey::of(item)).collect()
 }

@@ -32,7 +32,7 @@ impl ProductDb {
         });
         self.update_books(|books| books.post(movement, offered, units));
         let Some(item) = self.items.get(&key) else { return };
-        self.search.update(key, was_searchable, item, self.details.get(key));
+        self.search.update(key, was_searchable, item);
         if !offered && item.reserved == 0 {
             self.removed.insert(key);
         }

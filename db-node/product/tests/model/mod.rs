@@ -102,19 +102,6 @@ impl Pair {
     }
 }
 
-/// The queries of a history, with a malformed one for each wait.
-fn queries_of(history: &[Step]) -> Vec<Vec<u8>> {
-    let query = |step: &Step| match step {
-        Step::Query(body) => Some(Query { body: Some(body.clone()) }),
-        Step::NextPage(search) | Step::Walk(search) => {
-            Some(Query { body: Some(query::Body::Search(search.clone())) })
-        }
-        Step::Wait(_) => Some(Query { body: None }),
-        _ => None,
-    };
-    history.iter().filter_map(query).map(|query| query.encode_to_vec()).collect()
-}
-
 fn assert_same(real: &Body, model: &Outcome) {
     match (real, model) {
         (Body::Refusal(refusal), Err((code, field))) => {
@@ -138,11 +125,7 @@ fn responses_and_stored_state_match_the_model() {
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
     let result = runner.run(&steps::steps(), |history| {
         let mut pair = Pair::default();
-        let queries = queries_of(&history);
         history.into_iter().for_each(|step| pair.step(step));
-        let (now, queries) = (Timestamp(pair.now), Vec::from_iter(queries.iter().map(Vec::as_slice)));
-        let one_by_one: Vec<_> = queries.iter().map(|query| pair.db.query(now, query)).collect();
-        assert_eq!(pair.db.query_all(now, &queries), one_by_one, "queries together are as each alone");
         pair.restart();
         let (commands, responses): (Vec<_>, Vec<_>) = pair.log.into_iter().unzip();
         let mut at_once = ProductDb::default();

@@ -17,17 +17,11 @@ fn an_oversized_id_is_refused_in_a_query_a_log_entry_a_snapshot_and_a_restore() 
     let commands = [requests::void(id.clone()), requests::refund("t-2".into(), id.clone(), 1)];
     let mut responses =
         replica.apply(&commands.map(|it| (Timestamp(1), it.encode_to_vec().into())), vec![1]).unwrap();
-    responses.push(
-        replica
-            .query(
-                Timestamp(1),
-                &agora_proto::ledger::Query::from(agora_proto::ledger::query::Body::VerifyWitness(
-                    id.clone(),
-                ))
-                .encode_to_vec(),
-            )
-            .unwrap(),
-    );
+    let witness =
+        agora_proto::ledger::Query::from(agora_proto::ledger::query::Body::VerifyWitness(id.clone()));
+    let (answer, mut answered) = tokio::sync::oneshot::channel();
+    replica.answer(Timestamp(1), vec![agora_group::Query { query: witness.encode_to_vec().into(), answer }]);
+    responses.push(answered.try_recv().unwrap().unwrap());
     for response in responses {
         assert!(matches!(Response::decode(response).unwrap().body, Some(response::Body::Refusal(_))));
     }

@@ -38,8 +38,7 @@ use crate::runtime::Thread;
 use crate::status::Publisher;
 use crate::trail::Trail;
 
-/// Queries per acquisition of the read lock. A chunk overlaps its cache misses, and bounds how long a writer
-/// waits.
+/// Queries per acquisition of the read lock. It bounds how long a writer waits.
 pub const QUERY_CHUNK: usize = 16;
 /// How long changes accumulate before they are saved.
 const SAVE_DELAY: Duration = Duration::from_millis(200);
@@ -113,24 +112,13 @@ impl State {
         (self.position.clone(), self.machine.frozen())
     }
 
-    fn query_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Response> {
-        let queries: Vec<&[u8]> = queries.iter().map(|query| &query.query[..]).collect();
-        let malformed = |malformed: Malformed| Failure::Malformed(malformed.0);
-        if !queries.iter().any(|query| self.machine.is_premature(query)) {
-            return self
-                .machine
-                .query_all(local_now, &queries)
-                .into_iter()
-                .map(|it| it.map_err(malformed))
-                .collect();
-        }
-        // Waiting for the index would hold this lock, and so keep commands out.
-        let answer = |query| match self.machine.is_premature(query) {
-            true => Err(Failure::Unavailable("this node is still building its search index".into())),
-            false => self.machine.query(local_now, query).map_err(malformed),
-        };
-        queries.into_iter().map(answer).collect()
+    fn run_all(&self, local_now: Timestamp, queries: &[Query]) -> Vec<Response> {
+        queries.iter().map(|query| run(&*self.machine, local_now, query)).collect()
     }
+}
+
+fn run(machine: &dyn AnyMachine, local_now: Timestamp, query: &Query) -> Response {
+    machine.query(local_now, &query.query).map_err(|Malformed(why)| Failure::Malformed(why))
 }
 
 /// Sends each response to the next query's client.
@@ -352,11 +340,11 @@ impl Replica {
         is_ready.then_some(Applying { replica: self, state })
     }
 
-    /// Runs a chunk of queries, or returns `None` if that could block.
+    /// Runs a chunk of queries, or returns `None` if that could block or take long.
     pub fn try_query(&self, local_now: Timestamp, queries: &[Query]) -> Option<Vec<Response>> {
         let state = self.core.state.try_read().filter(|state| !state.poisoned)?;
-        let may_block = queries.iter().any(|query| state.machine.query_reads_history(&query.query));
-        (!may_block).then(|| state.query_all(local_now, queries))
+        let is_long = queries.iter().any(|query| state.machine.is_long(&query.query));
+        (!is_long).then(|| state.run_all(local_now, queries))
     }
 
     /// Answers queries until `has_time` is false or it would block. Returns the rest.
@@ -376,30 +364,24 @@ impl Replica {
         queries.collect()
     }
 
-    /// Answers all queries. Blocks.
+    /// Answers all queries, and blocks. The long ones come last and run on a snapshot, so nothing waits for them.
     pub fn answer(&self, local_now: Timestamp, queries: Vec<Query>) {
+        let state = self.core.read();
+        let (long, short): (Vec<_>, _) = queries.into_iter().partition(|it| state.machine.is_long(&it.query));
+        let snapshot = (!long.is_empty()).then(|| state.machine.cloned());
+        drop(state);
         // Respond only at the end, or each response would cost a wakeup and a socket write.
-        let responses = catch_history_failure(|| {
-            queries
-                .chunks(QUERY_CHUNK)
-                .flat_map(|chunk| self.core.read().query_all(local_now, chunk))
-                .collect()
-        });
-        match responses {
-            Ok(responses) => respond(responses, &mut queries.into_iter()),
-            Err(_) => {
-                let failure = Failure::Unavailable("this node can't read its history".into());
-                queries.into_iter().for_each(|query| _ = query.answer.send(Err(failure.clone())));
+        let chunks = short.chunks(QUERY_CHUNK).flat_map(|chunk| self.core.read().run_all(local_now, chunk));
+        respond(chunks.collect(), &mut short.into_iter());
+        let Some(snapshot) = snapshot else { return };
+        let answer = |query: &Query| {
+            if snapshot.is_premature(&query.query) {
+                return Err(Failure::Unavailable("this node is still building its search index".into()));
             }
-        }
-    }
-
-    /// Runs a query on the local state, at this node's time `local_now`.
-    ///
-    /// # Errors
-    /// The query is malformed.
-    pub fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        self.core.read().machine.query(local_now, query)
+            let answered = catch_history_failure(|| run(&*snapshot, local_now, query));
+            answered.unwrap_or_else(|_| Err(Failure::Unavailable("this node can't read its history".into())))
+        };
+        respond(long.iter().map(answer).collect(), &mut long.into_iter());
     }
 
     /// The maintenance command that is due, if any.
@@ -638,9 +620,9 @@ mod tests {
     }
 
     #[test]
-    fn what_may_read_history_never_runs_inline() {
+    fn what_may_take_long_never_runs_inline() {
         use agora_proto::v1::product::{
-            Command, GetTotals, ListSold, Query as Question, Sweep, command, query,
+            Command, GetTotals, ListSold, Query as Question, Sweep, TextSearch, command, query,
         };
         use prost::Message;
 
@@ -661,6 +643,7 @@ mod tests {
         };
         assert!(is_answered(query::Body::GetTotals(GetTotals {})));
         assert!(!is_answered(query::Body::ListSold(ListSold { limit: 1 })));
+        assert!(!is_answered(query::Body::TextSearch(TextSearch::default())));
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl Upkeep for Core {
         }
         let (position, mut machine) = (state.position.clone(), state.machine.cloned());
         drop(state);
-        // The original's unsaved changes stay marked, since saving them again is idempotent.
+        // This completes its history tables. The original will save its changes again, which is idempotent.
         machine.take_changes();
         let mut copy = LoadedState { machine, history: Arc::clone(&store.history) };
         position.map_or(Ok(()), |position| store.install(&mut copy, &position))

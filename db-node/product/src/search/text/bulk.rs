@@ -2,12 +2,12 @@
 //! their sorted runs merged. A block's words fit into the CPU's cache, which the whole vocabulary does not.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, HashMap};
+use std::collections::{BinaryHeap, HashMap};
 
-use agora_machine::{DenseMap, prefetch};
+use agora_machine::{DenseMap, SortedMap, prefetch};
 use foldhash::fast::RandomState;
 
-use super::terms::each_term;
+use super::marks::each_entry;
 use super::words::Word;
 use crate::details::DetailsTable;
 use crate::rows::details::Details;
@@ -29,26 +29,20 @@ struct Run {
     rows: Vec<u16>,
 }
 
-/// The lists by word for each field, and by the length of the name.
-pub fn invert(
-    items: &DenseMap<ItemKey, Item>,
-    details: &DetailsTable,
-) -> ([BTreeMap<Word, Posting>; 2], BTreeMap<usize, Posting>) {
-    let searchable = items.iter().filter(|(_, item)| item.is_searchable());
-    let mut rows: Vec<_> = searchable.map(|(key, item)| (item.created, item, details.get(key))).collect();
+/// The lists by word for each field.
+pub fn invert(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> [SortedMap<Word, Posting>; 3] {
+    let offered = items.iter().filter(|(_, item)| item.is_offered());
+    let mut rows: Vec<_> = offered.map(|(key, item)| (item.created, item, details.get(key))).collect();
     rows.sort_unstable_by_key(|(created, ..)| *created);
     let blocks: Vec<_> = rows.chunks(BLOCK_ITEMS).collect();
     let (older, newer) = blocks.split_at(blocks.len() / 2);
-    let ((mut runs, lengths), (later_runs, later_lengths)) =
-        join(|| invert_blocks(older), || invert_blocks(newer));
+    let (mut runs, later_runs) = join(|| invert_blocks(older), || invert_blocks(newer));
     runs.iter_mut().zip(later_runs).for_each(|(runs, later)| runs.extend(later));
     let created: Vec<_> = rows.into_iter().map(|(created, ..)| created).collect();
-    let mut by_length = BTreeMap::<_, Posting>::new();
-    for (length, created) in lengths.into_iter().chain(later_lengths).zip(&created) {
-        by_length.entry(length).or_default().insert(*created);
-    }
-    let [names, keywords] = runs;
-    (join(|| merge(names, &created), || merge(keywords, &created)).into(), by_length)
+    let [names, keywords, marks] = runs;
+    let (names, [keywords, marks]) =
+        join(|| merge(names, &created), || [keywords, marks].map(|runs| merge(runs, &created)));
+    [names, keywords, marks]
 }
 
 fn join<A, B: Send>(one: impl FnOnce() -> A, other: impl FnOnce() -> B + Send) -> (A, B) {
@@ -58,18 +52,18 @@ fn join<A, B: Send>(one: impl FnOnce() -> A, other: impl FnOnce() -> B + Send) -
     })
 }
 
-/// The runs of each field, and the length of each name.
-fn invert_blocks(blocks: &[&[Row<'_>]]) -> ([Vec<Run>; 2], Vec<usize>) {
-    let (mut runs, mut fields, mut lengths): ([Vec<Run>; 2], [Inverter; 2], Vec<_>) = Default::default();
+/// The runs of each field.
+fn invert_blocks(blocks: &[&[Row<'_>]]) -> [Vec<Run>; 3] {
+    let (mut runs, mut fields): ([Vec<Run>; 3], [Inverter; 3]) = Default::default();
     for rows in blocks {
         let mut ahead = rows.iter().skip(PREFETCHED);
         for ((_, item, details), row) in rows.iter().zip(0..) {
             ahead.next().inspect(|(_, later, _)| prefetch(*later));
-            lengths.push(each_term(item, *details, |field, word| fields[field as usize].add(word, row)));
+            each_entry(item, *details, |field, word| fields[field as usize].add(word, row));
         }
         runs.iter_mut().zip(&mut fields).for_each(|(runs, field)| runs.push(field.take_run()));
     }
-    (runs, lengths)
+    runs
 }
 
 #[derive(Default)]
@@ -114,7 +108,7 @@ fn head(word: &str) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| word.as_bytes().get(at).copied().unwrap_or(0)))
 }
 
-fn merge(runs: Vec<Run>, created: &[u64]) -> BTreeMap<Word, Posting> {
+fn merge(runs: Vec<Run>, created: &[u64]) -> SortedMap<Word, Posting> {
     let mut lists = Vec::with_capacity(runs.iter().map(|run| run.words.len()).sum());
     let (mut words, rows): (Vec<_>, Vec<_>) =
         runs.into_iter().map(|run| (run.words.into_iter(), run.rows)).unzip();
@@ -136,5 +130,5 @@ fn merge(runs: Vec<Run>, created: &[u64]) -> BTreeMap<Word, Posting> {
         }
     }
     drop(rows);
-    BTreeMap::from_iter(lists)
+    SortedMap::from_sorted(lists)
 }

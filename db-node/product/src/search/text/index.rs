@@ -1,6 +1,6 @@
 //! The inverted index for text search. A large one takes most of a restart to build, so the node serves meanwhile.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use agora_machine::DenseMap;
 
@@ -13,72 +13,74 @@ use crate::rows::item::{Item, ItemKey};
 /// The index of fewer items is built at once. That takes less time than a client needs to find another node.
 const BACKGROUND_FROM_ITEMS: usize = 30_000;
 
-/// No command depends on it, so it is outside the state's checksum. A clone rebuilds it on first use.
+/// No command depends on it, so it is outside the state's checksum.
 #[derive(Debug)]
-pub struct TextIndex {
-    lists: OnceLock<Lists>,
-    /// Only while there are no lists.
-    building: Mutex<Option<Building>>,
+pub struct TextIndex(Mutex<State>);
+
+/// It has neither in a clone that was taken during the build.
+#[derive(Debug)]
+struct State {
+    lists: Option<Lists>,
+    building: Option<Building>,
 }
 
 impl Default for TextIndex {
     fn default() -> Self {
-        TextIndex { lists: Lists::default().into(), building: Mutex::default() }
+        TextIndex::of(Some(Lists::default()))
     }
 }
 
 impl Clone for TextIndex {
     fn clone(&self) -> Self {
-        TextIndex { lists: OnceLock::new(), building: Mutex::default() }
+        TextIndex::of(self.state().lists.clone())
     }
 }
 
 impl TextIndex {
+    fn of(lists: Option<Lists>) -> Self {
+        TextIndex(Mutex::new(State { lists, building: None }))
+    }
+
     pub fn build(items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Self {
-        if items.iter().nth(BACKGROUND_FROM_ITEMS).is_none() {
-            return TextIndex { lists: Lists::build(items, details).into(), building: Mutex::default() };
-        }
         // These copies share their rows with the originals.
-        let (items, details) = (items.clone(), details.clone());
-        TextIndex::in_background(move || Lists::build(&items, &details))
+        let (rows, their_details) = (items.clone(), details.clone());
+        let in_background = || TextIndex::in_background(move || Lists::build(&rows, &their_details));
+        let started = (items.len() > BACKGROUND_FROM_ITEMS).then(in_background).flatten();
+        started.unwrap_or_else(|| TextIndex::of(Some(Lists::build(items, details))))
     }
 
-    fn in_background(build: impl FnOnce() -> Lists + Send + 'static) -> Self {
-        TextIndex { lists: OnceLock::new(), building: Building::start(build).into() }
+    fn in_background(build: impl FnOnce() -> Lists + Send + 'static) -> Option<Self> {
+        Some(TextIndex(Mutex::new(State { lists: None, building: Some(Building::start(build)?) })))
     }
 
-    /// Whether [`TextIndex::lists`] would wait for the thread.
+    /// Whether [`TextIndex::lists`] would wait.
     pub(crate) fn is_building(&self) -> bool {
-        self.lists.get().is_none() && self.building().as_ref().is_some_and(|it| !it.is_finished())
+        self.state().lists.is_none()
     }
 
-    pub fn lists(&self, items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> &Lists {
-        self.lists.get_or_init(|| {
-            let building = self.building().take();
-            building.map_or_else(|| Lists::build(items, details), Building::finish)
-        })
+    pub fn lists(&self, items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Lists {
+        let State { lists, building } = &mut *self.state();
+        let build = || building.take().map_or_else(|| Lists::build(items, details), Building::finish);
+        lists.get_or_insert_with(build).clone()
     }
 
-    pub fn insert(&mut self, item: &Item, details: Option<&Details>) {
-        self.change(Change::Insert, item, details);
-    }
-
-    pub fn remove(&mut self, item: &Item, details: Option<&Details>) {
-        self.change(Change::Remove, item, details);
-    }
-
-    fn change(&mut self, change: Change, item: &Item, details: Option<&Details>) {
-        let building = self.building.get_mut().unwrap_or_else(PoisonError::into_inner);
+    pub fn change(&mut self, change: Change, item: &Item, details: Option<&Details>) {
+        let State { lists, building } = &mut *self.state();
         if let Some(building) = building.take_if(|building| !building.defer(change, item, details)) {
-            self.lists = building.finish().into();
+            *lists = Some(building.finish());
         }
-        if let Some(lists) = self.lists.get_mut() {
+        if let Some(lists) = lists {
             lists.change(change, item, details);
         }
     }
 
-    fn building(&self) -> MutexGuard<'_, Option<Building>> {
-        self.building.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Takes the lists from the thread, once that has finished.
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(building) = state.building.take_if(|building| building.is_finished()) {
+            state.lists = Some(building.finish());
+        }
+        state
     }
 }
 
@@ -119,13 +121,12 @@ mod tests {
     }
 
     fn flat(lists: &Lists) -> Vec<(String, Vec<u64>)> {
-        let words = lists.words.iter().flatten().map(|(word, list)| (word.to_string(), list));
-        let all = words.chain(lists.lengths.iter().map(|(length, list)| (length.to_string(), list)));
-        Vec::from_iter(all.map(|(name, list)| (name, list.newest(u64::MAX, usize::MAX))))
+        let all = lists.0.iter().flat_map(|words| words.range("".into()..=char::MAX.to_string().into()));
+        Vec::from_iter(all.map(|(word, list)| (word.to_string(), list.newest(u64::MAX, usize::MAX))))
     }
 
     fn is_current(db: &ProductDb) -> bool {
-        flat(db.search.text.lists(&db.items, &db.details)) == flat(&Lists::build(&db.items, &db.details))
+        flat(&db.search.text.lists(&db.items, &db.details)) == flat(&Lists::build(&db.items, &db.details))
     }
 
     /// A shop whose index is not built before the returned sender is dropped.
@@ -136,7 +137,8 @@ mod tests {
         db.search.text = TextIndex::in_background(move || {
             released.recv().unwrap_err();
             Lists::build(&items, &details)
-        });
+        })
+        .unwrap();
         (db, hold)
     }
 
@@ -144,7 +146,7 @@ mod tests {
     fn a_build_from_several_blocks_equals_the_inserts() {
         let mut db = ProductDb::default();
         register(&mut db, 0..20_001);
-        assert!(flat(db.search.text.lists(&db.items, &db.details)).len() > 40_000);
+        assert!(flat(&db.search.text.lists(&db.items, &db.details)).len() > 40_000);
         assert!(is_current(&db));
     }
 
@@ -172,10 +174,10 @@ mod tests {
         let (mut db, hold) = restarted();
         let (key, item) = db.items.iter().next().map(|(key, item)| (key, item.clone())).unwrap();
         for _ in 0..BACKLOG_MAX / 2 {
-            db.search.text.remove(&item, db.details.get(key));
-            db.search.text.insert(&item, db.details.get(key));
+            db.search.text.change(Change::Remove, &item, db.details.get(key));
+            db.search.text.change(Change::Insert, &item, db.details.get(key));
         }
-        assert!(!db.search.text.building().as_ref().unwrap().defer(Change::Remove, &item, None));
+        assert!(!db.search.text.state().building.as_ref().unwrap().defer(Change::Remove, &item, None));
         drop(hold);
         register(&mut db, 50..52);
         assert!(is_current(&db));
@@ -197,8 +199,10 @@ mod tests {
         let (db, hold) = restarted();
         let premature = || queries.each_ref().map(|query| db.is_premature(query));
         assert_eq!(premature(), [false, false, true, true]);
+        assert!(db.clone().is_premature(&queries[3]));
         drop(hold);
         assert!(is_current(&db));
         assert_eq!(premature(), [false; 4]);
+        assert!(!db.clone().is_premature(&queries[3]));
     }
 }

@@ -1,30 +1,31 @@
-//! Fills a page from candidates in result order, within a budget of row reads.
+//! Fills a page from candidates in result order, within a budget.
 
 use super::plan::Term;
+use super::terms::each_term;
 use super::{Corpus, TextQuery};
 use crate::rows::details::Details;
-use crate::rows::item::ItemKey;
+use crate::rows::item::{Item, ItemKey};
 
-/// Rows that one query reads. Then it returns what it has, with a cursor, so that writes do not wait long.
-const ROWS_MAX: usize = 65_536;
-/// Analyzing a name and keywords costs about as much as reading this many rows.
-const ANALYSIS_COST: usize = 3;
-/// Analyzing this many bytes of details costs about as much as reading a row.
-const ANALYZED_BYTES_PER_ROW: usize = 8;
+/// What one page may cost, a millisecond or two. Then it ends with a cursor, even if it is empty.
+const BUDGET: usize = 131_072;
+/// The costs of passing over an index entry, of reading a row, and of analyzing one byte of text.
+pub const ENTRY_COST: usize = 1;
+pub const ROW_COST: usize = 8;
+const BYTE_COST: usize = 4;
 
 /// `C` is a position in the results.
 pub struct Page<'a, C> {
-    corpus: Corpus<'a>,
+    corpus: &'a Corpus<'a>,
     query: &'a TextQuery,
     pub keys: Vec<ItemKey>,
     /// The last candidate that was taken or rejected.
     pub last: Option<C>,
-    rows_read: usize,
+    spent: usize,
 }
 
 impl<'a, C> Page<'a, C> {
-    pub fn new(corpus: Corpus<'a>, query: &'a TextQuery) -> Self {
-        Page { corpus, query, keys: Vec::new(), last: None, rows_read: 0 }
+    pub fn new(corpus: &'a Corpus<'a>, query: &'a TextQuery) -> Self {
+        Page { corpus, query, keys: Vec::new(), last: None, spent: 0 }
     }
 
     /// Takes an item if it passes the filters that have no index. Returns whether to continue.
@@ -37,29 +38,34 @@ impl<'a, C> Page<'a, C> {
             }
             self.keys.push(*key);
         }
+        self.skip(position, ROW_COST)
+    }
+
+    /// Passes over an item that is no candidate. Returns whether to continue.
+    pub fn skip(&mut self, position: C, cost: usize) -> bool {
         self.last = Some(position);
-        self.rows_read += 1;
-        self.rows_read < ROWS_MAX
+        self.spent += cost;
+        self.spent < BUDGET
     }
 
     fn passes(&mut self, key: ItemKey, unindexed: &[&Term<'_>]) -> bool {
-        let TextQuery { price_cents, condition, .. } = self.query;
-        if *price_cents == (0..=u64::MAX) && condition.is_none() && unindexed.is_empty() {
-            return true;
-        }
-        self.corpus.items.get(&key).is_some_and(|item| {
-            price_cents.contains(&item.price_cents)
-                && condition.is_none_or(|condition| condition == item.condition)
-                && unindexed.iter().all(|term| {
-                    let details = self.corpus.details.get(key);
-                    self.rows_read +=
-                        ANALYSIS_COST + details.map_or(0, indexed_bytes) / ANALYZED_BYTES_PER_ROW;
-                    term.matches(item, details)
-                })
-        })
+        let (Corpus { items, details, .. }, prices) = (self.corpus, &self.query.price_cents);
+        (*prices == (0..=u64::MAX) && unindexed.is_empty())
+            || items.get(&key).is_some_and(|item| {
+                prices.contains(&item.price_cents)
+                    && (unindexed.is_empty() || self.has_all(item, details.get(key), unindexed))
+            })
     }
-}
 
-fn indexed_bytes(details: &Details) -> usize {
-    details.tags.iter().chain([&details.title, &details.sku]).map(String::len).sum()
+    fn has_all(&mut self, item: &Item, details: Option<&Details>, terms: &[&Term<'_>]) -> bool {
+        let mut missing = terms.to_vec();
+        let texts = details.iter().flat_map(|it| it.tags.iter().chain([&it.title, &it.sku]));
+        let texts = texts.map(String::as_str).chain(item.keywords.iter()).chain([item.name.as_str()]);
+        self.spent += BYTE_COST * texts.map(|text| 1 + text.len()).sum::<usize>();
+        each_term(item, details, |_, word| {
+            self.spent += missing.len();
+            missing.retain(|term| !term.matches(word));
+        });
+        missing.is_empty()
+    }
 }

@@ -1,17 +1,21 @@
 //! A query in conjunctive normal form, evaluated one segment at a time.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::cmp::Reverse;
 
 use super::lists::Lists;
-use super::terms::{AND, Field, are_digits_adjacent, each_bigram, each_elided, each_joined, each_term};
+use super::marks::Mark;
+use super::terms::{AND, Field, are_digits_adjacent, each_bigram, each_elided, each_joined};
 use super::words::{Word, each_word, forms};
-use crate::rows::details::Details;
-use crate::rows::item::Item;
 use crate::search::offsets::Offsets;
 use crate::search::posting::{Posting, union};
 
-/// Lists that the prefixes of one query expand to. Further prefixes are checked against the rows.
-const EXPANSIONS_MAX: usize = 16_384;
+/// Lists that the prefixes of one query share. One that exceeds its share is common, and is checked against the rows.
+const EXPANSIONS_MAX: usize = 65_536;
+/// A list counts as one more for this many items, up to the length at which it is mostly bitmaps.
+const ITEMS_PER_LIST: usize = 4;
+const ITEMS_COUNTED_MAX: usize = 1_024;
 /// Consecutive words of a query that may be one word of an item.
 const CONCATENATED_MAX: usize = 4;
 
@@ -35,6 +39,8 @@ pub struct Term<'a> {
     forms: Vec<Word>,
     in_name: Vec<&'a Posting>,
     in_keywords: Vec<&'a Posting>,
+    /// The short lists of the words that it begins, as one. Each segment would otherwise visit them all.
+    merged: OnceCell<Posting>,
 }
 
 impl<'a> Term<'a> {
@@ -42,34 +48,26 @@ impl<'a> Term<'a> {
         forms.sort_unstable();
         forms.dedup();
         let (in_name, in_keywords) = (lists.of(Field::Name, &forms), lists.of(Field::Keywords, &forms));
-        Term { word, forms, in_name, in_keywords }
+        Term { word, forms, in_name, in_keywords, merged: OnceCell::new() }
     }
 
-    pub fn matches(&self, item: &Item, details: Option<&Details>) -> bool {
-        let mut found = false;
-        each_term(item, details, |_, word| found |= is_match(&self.word, &self.forms, word));
-        found
-    }
-}
-
-fn is_match(wanted: &str, forms: &[Word], word: &str) -> bool {
-    word.starts_with(wanted) || forms.iter().any(|form| form == word)
-}
-
-/// Tells without the index whether a search would find an item.
-pub struct TextFilter(Option<Vec<(Word, Vec<Word>)>>);
-
-impl TextFilter {
-    /// A text without words matches nothing, and a blank one everything.
-    pub fn new(text: &str) -> Self {
-        TextFilter(Some(words_of(text)).filter(|words| !words.is_empty() || text.trim().is_empty()))
+    /// The lists of the words that it begins, unless they exceed `share`, and how much of that it has used.
+    fn expand(&'a self, lists: &'a Lists, share: usize) -> (Option<Vec<&'a Posting>>, usize) {
+        let (mut long, mut short, mut used) = (Vec::new(), Vec::new(), 0);
+        for list in lists.completing(&self.word) {
+            used += 1 + (list.len() as usize).min(ITEMS_COUNTED_MAX) / ITEMS_PER_LIST;
+            match list {
+                _ if used > share => return (None, share),
+                Posting::Short(numbers) => short.extend_from_slice(numbers),
+                Posting::Long(_) => long.push(list),
+            }
+        }
+        long.push(self.merged.get_or_init(|| Posting::from_unsorted(short)));
+        (Some(long), used)
     }
 
-    pub fn matches(&self, item: &Item, details: Option<&Details>) -> bool {
-        let Some(words) = &self.0 else { return false };
-        let mut missing = Vec::from_iter(words);
-        each_term(item, details, |_, word| missing.retain(|(wanted, forms)| !is_match(wanted, forms, word)));
-        missing.is_empty()
+    pub fn matches(&self, word: &str) -> bool {
+        word.starts_with(self.word.as_str()) || self.forms.iter().any(|form| form == word)
     }
 }
 
@@ -82,7 +80,10 @@ pub struct Terms<'a> {
 
 impl<'a> Terms<'a> {
     pub fn of(text: &str, lists: &'a Lists) -> Self {
-        let words = words_of(text).into_iter().map(|(word, forms)| Term::new(word, forms, lists)).collect();
+        let mut words =
+            Vec::from_iter(words_of(text).into_iter().map(|(word, forms)| Term::new(word, forms, lists)));
+        // Long prefixes expand to few words, and leave the rest of their share to the short ones.
+        words.sort_by_key(|term| Reverse(term.word.len()));
         let mut bigrams = Vec::new();
         each_bigram(text, |bigram| bigrams.push(Term::new(bigram.into(), vec![bigram.into()], lists)));
         Terms { words, bigrams }
@@ -139,24 +140,26 @@ impl<'a> Plan<'a> {
     pub fn new(lists: &'a Lists, terms: &'a Terms<'a>, rank: Rank) -> Self {
         let (mut plan, mut expansions_left) = (Plan::default(), EXPANSIONS_MAX);
         let bigrams = terms.bigrams.iter().filter(|_| rank > Rank::Prefix);
-        for term in terms.words.iter().chain(bigrams) {
+        for (at, term) in terms.words.iter().chain(bigrams).enumerate() {
             let mut any = term.in_name.clone();
             if rank <= Rank::Whole {
                 any.extend(&term.in_keywords);
             }
             if rank == Rank::Prefix {
-                let whole = any.len();
-                any.extend(lists.completing(&term.word).take(expansions_left + 1));
-                let Some(left) = expansions_left.checked_sub(any.len() - whole) else {
+                let (completions, used) = term.expand(lists, expansions_left / (terms.words.len() - at));
+                expansions_left -= used;
+                let Some(completions) = completions else {
                     plan.unindexed.push(term);
                     continue;
                 };
-                expansions_left = left;
+                any.extend(completions);
             }
             plan.require(any);
         }
         if rank == Rank::Exact {
-            plan.require(lists.lengths.get(&terms.words.iter().filter(|term| term.word != AND).count()));
+            plan.require(
+                lists.marked(Mark::Length(terms.words.iter().filter(|term| term.word != AND).count())),
+            );
         }
         plan
     }

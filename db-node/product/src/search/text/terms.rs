@@ -1,5 +1,6 @@
 //! The terms under which an item is indexed: its words, and the other spellings by which people search for them.
 
+use agora_machine::steps;
 use unicode_segmentation::UnicodeSegmentation;
 
 use super::words::{APOSTROPHES, each_part, each_word};
@@ -20,11 +21,14 @@ pub enum Field {
     Name,
     /// The keywords, the tags and the SKU.
     Keywords,
+    /// No text, but [marks](super::marks).
+    Mark,
 }
 
 /// Visits the words of an item, and returns how many its title has, or else its name.
 pub fn each_term(item: &Item, details: Option<&Details>, mut visit: impl FnMut(Field, &str)) -> usize {
     let mut analyze = |field, text: &str| {
+        steps::count(text.len());
         let mut length = 0;
         each_word(text, |word| {
             length += usize::from(word != AND);

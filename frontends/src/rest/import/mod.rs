@@ -1,32 +1,26 @@
 //! `POST /import-plan`: the spreadsheet reader of `seller import`, for clients that cannot link it.
 
-use agora_catalog::{
-    self as catalog, Change, Condition, EndingSales, Import, Interface, ItemDetails, Listings, LongNames,
-    Offer, Plan, Stock,
-};
-use agora_proto::Cents;
-use agora_proto::common::ItemId;
-use agora_proto::limits::{PAGE_ITEMS_MAX, UNITS_MAX};
-use agora_proto::v1::product::{self, ListItemsOfSeller, query};
+mod listed;
+
+use agora_catalog::{self as catalog, Change, EndingSales, Import, Interface, LongNames, Offer, Plan, Stock};
+use agora_proto::limits::UNITS_MAX;
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Deserializer, Serialize};
+use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use crate::app::{Caller, Context};
 use crate::problem::{Problem, ProblemBody};
 use crate::rest::body::receive_up_to;
-use crate::rest::items::{ItemEdit, NewItem, lookup};
+use crate::rest::items::{ItemEdit, NewItem};
 use crate::rest::query::{RawQuery, number, single, string};
+use listed::Listed;
 
 const FILE_BYTES: usize = 4 << 20;
 /// Bounds the response, in which each variant repeats its product's description.
 const DETAILS_MEBIBYTES: usize = 16;
-/// Bounds an update, which holds all of the seller's items, and returns their old values.
-const LISTED_MEBIBYTES: usize = 64;
-
-type Listed = (ItemId, catalog::NewItem, ItemDetails);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -209,29 +203,22 @@ pub async fn plan_import(
     let file = receive_up_to(body, if admitted.is_ok() { FILE_BYTES } else { 0 }).await;
     let ((caller, permit), file, options) = (admitted?, file?, query.parse::<ImportOptions>()?.into());
     let options = catalog::ImportOptions { shop: Some(context.shop.currency), ..options };
-    // Without `update`, hashes of the items are enough.
-    let (mut listings, mut listed, mut bytes) = (Listings::default(), Vec::new(), 0);
-    scan(&context.extend_deadline(), caller.user.id, |(id, item, details)| {
-        if options.update {
-            bytes += size_of::<Listed>() + details.bytes();
-            listed.push((id, item, details));
-        } else {
-            listings.insert(id, &item, &details);
-        }
-        let why =
-            || format!("your items exceed {LISTED_MEBIBYTES} MiB; update them with `agora seller import`");
-        if bytes >> 20 < LISTED_MEBIBYTES { Ok(()) } else { Err(Problem::malformed(why())) }
-    })
-    .await?;
-    let planning = tokio::task::spawn_blocking(move || {
+    let (update, interface) = (options.update, options.interface);
+    // The permit lasts as long as the work, even if the client leaves.
+    let reading = spawn_blocking(move || Ok::<_, String>((Import::read(&file, &options)?, permit)));
+    let (mut import, permit) = reading.await.map_err(|_| Problem::internal())?.map_err(Problem::malformed)?;
+    let mut listed = Listed::new(context.extend_deadline(), caller.user.id, update);
+    if import.is_usable() {
+        listed.fetch_for(&import).await?;
+    }
+    let planning = spawn_blocking(move || {
         let _permit = permit;
-        let mut import = Import::read(&file, &options).map_err(Problem::malformed)?;
         let plan = match import.is_usable() {
             false => Plan::default(),
-            true if options.update => import.plan(&listed),
-            true => Plan::skipping(import.skip_listed(&listings)),
+            true if update => import.plan(&listed.items),
+            true => Plan::skipping(import.skip_listed(&listed.hashes)),
         };
-        Ok(Json(ImportPlan::new(import, plan, options.interface)).into_response())
+        Ok(Json(ImportPlan::new(import, plan, interface)).into_response())
     });
     planning.await.map_err(|_| Problem::internal())?
 }
@@ -254,39 +241,4 @@ impl ImportPlan {
             pending: if is_ready { import.offers.into_iter().map(step).collect() } else { Vec::new() },
         }
     }
-}
-
-/// Visits the seller's items. The request's deadline bounds the scan.
-async fn scan(
-    context: &Context,
-    seller_id: u64,
-    mut visit: impl FnMut(Listed) -> Result<(), Problem>,
-) -> Result<(), Problem> {
-    let mut after = None;
-    loop {
-        let list = ListItemsOfSeller { seller_id, limit: PAGE_ITEMS_MAX, after };
-        let page =
-            lookup::page(&context.databases, context.deadline, query::Body::ListDescribedItems(list)).await?;
-        for listed in page.items {
-            let (id, item) = row(listed.item.unwrap_or_default());
-            visit((id, item, details(listed.details.unwrap_or_default(), listed.category_name)))?;
-        }
-        after = page.next_item;
-        if after.is_none() {
-            return Ok(());
-        }
-    }
-}
-
-fn row(item: product::Item) -> (ItemId, catalog::NewItem) {
-    let condition =
-        if item.condition() == product::Condition::Used { Condition::Used } else { Condition::New };
-    let product::Item { id, name, keywords, price_cents, quantity, .. } = item;
-    let (id, price) = (id.unwrap_or_default(), Cents(price_cents));
-    (id, catalog::NewItem { name, category: id.category, keywords, condition, price, quantity })
-}
-
-fn details(stored: product::Details, category_name: String) -> ItemDetails {
-    let product::Details { sku, title, description, tags, image_url, .. } = stored;
-    ItemDetails { sku, title, description, tags, image_url, category_name }
 }
