@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 pub const MEMBERS_PATH: &str = "/members";
 /// Answers with a snapshot of the ledger, or 503 with `Retry-After` while too many are in flight or there is no quorum.
 pub const SNAPSHOT_PATH: &str = "/ledger/snapshot";
+/// The query with which that snapshot may leave out the transactions.
+pub const ONLY_REFUNDS: &str = "refunds";
 
 /// A voter or learner of the ledger's group.
 #[derive(Debug, Serialize, Deserialize)]

@@ -155,7 +155,7 @@ async fn start_restored(
 async fn settle(cluster: &ClusterConfig, began_ns: u64) -> anyhow::Result<Finding> {
     let started = Instant::now();
     loop {
-        let archive = snapshot(cluster, CUT_WITHIN).await?;
+        let archive = snapshot(cluster, None, CUT_WITHIN).await?;
         let found = Finding::read("the restored cluster".into(), began_ns, archive)?;
         let in_flight = found.audit.in_flight;
         if in_flight == 0 || !found.audit.balanced {

@@ -21,8 +21,10 @@ pub struct AuditArgs {
 }
 
 pub async fn audit(args: AuditArgs) -> anyhow::Result<ExitCode> {
-    let audit =
-        args.source.with_snapshot(Some("auditing"), |archive| Ok(Books::read(archive)?.audit())).await?;
+    let audit = args
+        .source
+        .with_snapshot(None, Some("auditing"), |archive| Ok(Books::read(archive)?.audit()))
+        .await?;
     if args.json {
         out::line(&serde_json::to_string(&audit)?);
     } else {
@@ -68,7 +70,7 @@ pub async fn export(args: ExportArgs) -> anyhow::Result<ExitCode> {
     };
     let exported = match from {
         Some(file) => with_archive(open_backup(&file, &std::env::temp_dir()).await?, doing, export).await?,
-        None => source.with_snapshot(doing, export).await?,
+        None => source.with_snapshot(Some(table), doing, export).await?,
     };
     match exported {
         // The reader closed the pipe, as with `| head`.

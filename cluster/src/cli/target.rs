@@ -105,11 +105,12 @@ impl SourceArgs {
     /// Takes a snapshot and runs `work` on it.
     pub(crate) async fn with_snapshot<T: Send + 'static>(
         &self,
+        only: Option<agora_backup::Table>,
         doing: Option<&'static str>,
         work: impl FnOnce(&mut Archive) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
         let cluster = self.cluster_file().await?;
-        let snapshot = agora_backup::snapshot(&cluster, self.timeout);
+        let snapshot = agora_backup::snapshot(&cluster, only, self.timeout);
         let archive = progress::show(|| "copying a consistent snapshot".into(), snapshot).await?;
         with_archive(archive, doing, work).await
     }

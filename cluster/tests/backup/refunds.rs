@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agora_admin::Takeover;
-use agora_backup::{Archive, Books, snapshot_with_ledger};
+use agora_backup::{Archive, Books, Table, snapshot, snapshot_with_ledger};
 use agora_clients::model::{Address, Page, Restock};
 use agora_clients::{BuyerClient, ItemId, SellerClient};
 use agora_machine::CLUSTER_VERSION;
@@ -86,6 +86,9 @@ async fn every_cut_balances_while_lines_are_refunded_and_a_lost_ledger_gets_its_
         csv.contains("amount,status,tracking,restocked\n") && csv.contains("49.80,\"cancelled\",\"\",2\n")
     );
     assert!(!csv.contains("Secret"));
+    let copied = async |table| snapshot(&target, Some(table), TIMEOUT).await.unwrap().progress()().1;
+    assert!(copied(Table::Refunds).await < copied(Table::Charges).await);
+    assert!(copied(Table::Accounts).await < copied(Table::Purchases).await);
     let buyer: BuyerClient = log_in(&target.buyer, "bob").await;
     assert!(buyer.orders(&Page::default()).await.unwrap().orders[0].ship_to.is_some());
 

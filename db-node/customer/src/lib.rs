@@ -44,4 +44,4 @@ mod validate;
 #[cfg(test)]
 mod tests;
 
-pub use state::{CustomerDb, PERSONAL_HISTORY};
+pub use state::{ACCOUNTS, CustomerDb, PERSONAL_HISTORY};

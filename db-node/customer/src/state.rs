@@ -17,7 +17,8 @@ use crate::tables::throttle::Throttle;
 
 const CLOCK: TableId = TableId(1);
 const ANSWERS: TableId = TableId(2);
-const ACCOUNTS: TableId = TableId(3);
+/// The table of accounts, which loads without any other.
+pub const ACCOUNTS: TableId = TableId(3);
 const SESSIONS: TableId = TableId(4);
 const ACTIVE_CARTS: TableId = TableId(5);
 const SAVED_CARTS: TableId = TableId(6);

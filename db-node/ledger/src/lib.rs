@@ -20,5 +20,6 @@ mod tests;
 mod totals;
 
 pub use entry::{Entry, Posting, RefundEntry, State};
+pub use refunds::REFUNDS;
 pub use state::{Ledger, Loader};
 pub use totals::{Total, Totals};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agora_machine::{
     Changes, CorruptRecord, History, HistoryRows, Malformed, OnFullDisk, QueryRow, Reads, Record, Sender,
-    StateMachine, Summary, System, Timestamp, encode,
+    StateMachine, Summary, System, TableId, Timestamp, encode,
 };
 use agora_proto::common::{Code, Refusal};
 use agora_proto::ledger::response::Body;
@@ -80,6 +80,10 @@ impl StateMachine for Ledger {
 
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         Box::new(self.books.records().chain(self.refunds.total.records()).chain(self.system.records()))
+    }
+
+    fn table(&self, id: TableId) -> Box<dyn Iterator<Item = Record> + '_> {
+        if id == REFUNDS { Box::new(self.refunds.decisions.records()) } else { self.records() }
     }
 
     fn load(records: impl Iterator<Item = Record>) -> Result<Self, CorruptRecord> {

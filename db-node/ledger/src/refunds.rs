@@ -7,7 +7,8 @@ use crate::totals::Total;
 
 /// Table ids are part of the format on disk.
 pub(crate) const REFUND_TOTAL: TableId = TableId(3);
-pub(crate) const REFUNDS: TableId = TableId(4);
+/// The table of refund decisions.
+pub const REFUNDS: TableId = TableId(4);
 const BY_TRANSACTION: TableId = TableId(140);
 
 /// A [`RefundEntry`] without its id.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::changes::Changes;
 use crate::declaration::Sender;
 use crate::history::{History, HistoryRows};
-use crate::record::{CorruptRecord, Record};
+use crate::record::{CorruptRecord, Record, TableId};
 use crate::system::Summary;
 use crate::time::Timestamp;
 
@@ -115,6 +115,12 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// The records that are not in history tables, in key order.
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         self.records()
+    }
+
+    /// The records of one table, and perhaps others, for an export. The default suits only a table in RAM.
+    fn table(&self, id: TableId) -> Box<dyn Iterator<Item = Record> + '_> {
+        let from_it = self.live_records().skip_while(move |record| record.table() != Ok(id));
+        Box::new(from_it.take_while(move |record| record.table() == Ok(id)))
     }
 
     /// All history tables and their indexes. They are complete once the changes have been taken.

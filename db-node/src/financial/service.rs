@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agora_ledger::{Total, Totals};
+use agora_ledger::{REFUNDS, Total, Totals};
 use agora_net::{Caller, CertRole, Guard, Proof};
 use agora_proto::card::Month;
 use agora_proto::common::{Code, Refusal};
-use agora_proto::financial::{MEMBERS_PATH, Member, SNAPSHOT_PATH};
+use agora_proto::financial::{MEMBERS_PATH, Member, ONLY_REFUNDS, SNAPSHOT_PATH};
 use agora_proto::shop::{self, Standing, Wanted};
 use agora_proto::soap::{self, CONTENT_TYPE, Fault, MESSAGE_BYTES_MAX};
 use agora_runtime::crash;
@@ -247,9 +247,14 @@ async fn totals(State(service): State<Arc<Service>>, headers: HeaderMap) -> Resu
     Ok(Json(AllTotals { payments, refunded }).into_response())
 }
 
-async fn snapshot(State(service): State<Arc<Service>>, headers: HeaderMap) -> Result<Response, Response> {
+async fn snapshot(
+    State(service): State<Arc<Service>>,
+    headers: HeaderMap,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Response> {
+    let only = (query.as_deref() == Some(ONLY_REFUNDS)).then_some(REFUNDS);
     let refuse = |error| service.refuse(error);
-    let mut chunks = service.ledger_for(&headers).map_err(refuse)?.snapshot().await.map_err(refuse)?;
+    let mut chunks = service.ledger_for(&headers).map_err(refuse)?.snapshot(only).await.map_err(refuse)?;
     let body = Body::from_stream(futures::stream::poll_fn(move |context| chunks.poll_recv(context)));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agora_group::{Failure, GroupHandle, RaftMember, catch_history_failure};
 use agora_ledger::{Total, Totals, requests, snapshot};
 use agora_machine::ORDERS;
+use agora_machine::TableId;
 use agora_proto::common::{Code, Refusal};
 use agora_proto::ledger::response::Body;
 use agora_proto::ledger::{Charge, Command, Query, Response};
@@ -138,7 +139,10 @@ impl LedgerHandle {
     }
 
     /// Pins the ledger, and streams its [snapshot] with backpressure.
-    pub async fn snapshot(&self) -> Result<mpsc::Receiver<io::Result<Vec<u8>>>, LedgerError> {
+    pub async fn snapshot(
+        &self,
+        only: Option<TableId>,
+    ) -> Result<mpsc::Receiver<io::Result<Vec<u8>>>, LedgerError> {
         let busy = |_| LedgerError::NotDone("too many snapshots are in flight: try again in a moment".into());
         let permit = Arc::clone(&self.snapshots).try_acquire_owned().map_err(busy)?;
         self.totals().await?;
@@ -148,7 +152,8 @@ impl LedgerHandle {
         let (chunks, stream) = mpsc::channel(1);
         tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let send = || snapshot::chunks(state.records()).try_for_each(|chunk| chunks.blocking_send(chunk));
+            let records = || only.map_or_else(|| state.records(), |id| state.table(id));
+            let send = || snapshot::chunks(records()).try_for_each(|chunk| chunks.blocking_send(chunk));
             if let Err(error) = catch_history_failure(send) {
                 drop(chunks.blocking_send(Err(io::Error::other(error))));
             }

@@ -136,13 +136,14 @@ async fn serve(
     permit: OwnedSemaphorePermit,
 ) -> Option<()> {
     send(&parts, Part::Pinned(position)).await?;
-    timeout(PINNED_MAX, requests.message()).await.ok()?.ok()??;
+    let Transfer { table } = timeout(PINNED_MAX, requests.message()).await.ok()?.ok()??;
     let (batches, mut encoded) = mpsc::channel(1);
     // A dedicated thread, since a pooled one could not regain its priority.
     let encoder = std::thread::Builder::new().name("backup".into()).spawn(move || {
         let _permit = permit;
         let_others_go_first(Turn::Second);
-        encode(&*state, &batches)
+        let table = u8::try_from(table).ok().filter(|id| *id != 0).map(agora_machine::TableId);
+        encode(table.map_or_else(|| state.records(), |id| state.table(id)), &batches)
     });
     if let Err(error) = encoder {
         return parts
@@ -158,9 +159,9 @@ async fn send(parts: &Parts, part: Part) -> Option<()> {
     parts.send_timeout(Ok(SnapshotPart { part: Some(part) }), STALL_MAX).await.ok()
 }
 
-fn encode(state: &dyn FrozenState, batches: &mpsc::Sender<Part>) -> Option<()> {
+fn encode(records: impl Iterator<Item = agora_machine::Record>, batches: &mpsc::Sender<Part>) -> Option<()> {
     let (mut batch, mut bytes, mut count) = (Records::default(), 0, 0);
-    for record in state.records() {
+    for record in records {
         count += 1;
         bytes += record.key.len() + record.value.len();
         batch.records.push(Record { key: record.key, value: record.value });

@@ -120,7 +120,7 @@ impl Operator<'_> {
 
     async fn make_other_shop(&self, other: &ClusterConfig) -> Result<(), InjectError> {
         let restored = async {
-            let backup = snapshot(&self.cluster.config(), self.injector.ready_within).await?;
+            let backup = snapshot(&self.cluster.config(), None, self.injector.ready_within).await?;
             restore(backup, other, &CancellationToken::new()).await?;
             // With another secret, its processes would be refused before their identity mattered.
             if other.has_secret() {

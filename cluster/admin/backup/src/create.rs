@@ -8,6 +8,7 @@ use agora_runtime::ClusterConfig;
 use anyhow::{Context, ensure};
 
 use crate::archive::Archive;
+use crate::export::Table;
 use crate::partial;
 use crate::transfer::{Destination, Progress, transfer};
 
@@ -27,7 +28,8 @@ pub async fn backup(
     let absolute = std::path::absolute(path).with_context(failed)?;
     let directory = absolute.parent().with_context(failed)?;
     let partial = partial::create(directory).with_context(failed)?;
-    let bytes = transfer(cluster, None, partial.as_file(), Destination::File, timeout, progress).await?;
+    let bytes =
+        transfer(cluster, None, None, partial.as_file(), Destination::File, timeout, progress).await?;
     partial.persist_noclobber(path).map_err(|failure| failure.error).with_context(failed)?;
     sync_directory(directory)?;
     Ok(bytes)
@@ -44,15 +46,19 @@ pub async fn backup_to_stream(
     timeout: Duration,
     progress: Progress<'_>,
 ) -> anyhow::Result<u64> {
-    transfer(cluster, None, stream, Destination::Stream, timeout, progress).await
+    transfer(cluster, None, None, stream, Destination::Stream, timeout, progress).await
 }
 
-/// A consistent cut of a running cluster, in an unnamed temporary file.
+/// A consistent cut of a running cluster, in an unnamed temporary file. With `only`, it has just what that export needs.
 ///
 /// # Errors
 /// The file can't be written, or a store stays unavailable for `timeout`.
-pub async fn snapshot(cluster: &ClusterConfig, timeout: Duration) -> anyhow::Result<Archive> {
-    snapshot_with_ledger(cluster, None, timeout).await
+pub async fn snapshot(
+    cluster: &ClusterConfig,
+    only: Option<Table>,
+    timeout: Duration,
+) -> anyhow::Result<Archive> {
+    temporary(cluster, None, only, timeout).await
 }
 
 /// Like [`snapshot`], but with the ledger of this group id, which is being rebuilt and need not be the shop's yet.
@@ -61,9 +67,18 @@ pub async fn snapshot_with_ledger(
     rebuilt: Option<u64>,
     timeout: Duration,
 ) -> anyhow::Result<Archive> {
+    temporary(cluster, rebuilt, None, timeout).await
+}
+
+async fn temporary(
+    cluster: &ClusterConfig,
+    rebuilt: Option<u64>,
+    only: Option<Table>,
+    timeout: Duration,
+) -> anyhow::Result<Archive> {
     let failed = || format!("can't create a temporary file in {}", std::env::temp_dir().display());
     let file = tempfile::tempfile().with_context(failed)?;
-    transfer(cluster, rebuilt, &file, Destination::Temporary, timeout, &|_, _| {}).await?;
+    transfer(cluster, rebuilt, only, &file, Destination::Temporary, timeout, &|_, _| {}).await?;
     tokio::task::spawn_blocking(|| Archive::verify(file)).await?
 }
 

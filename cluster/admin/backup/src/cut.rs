@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use agora_admin::{Access, Prober, Survey};
 use agora_db_node::service::HOLD_MAX;
 use agora_proto::admin::{Drained, HoldRequest};
-use agora_proto::financial::SNAPSHOT_PATH;
+use agora_proto::financial::{ONLY_REFUNDS, SNAPSHOT_PATH};
 use agora_proto::shop::{HEADER, Wanted};
 use agora_runtime::{ClusterConfig, Role};
 use anyhow::{Context, anyhow, bail, ensure};
@@ -25,6 +25,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 use tonic::Streaming;
 
+use crate::export::Table;
 use crate::nodes::{Node, Nodes, PROBE_TIMEOUT};
 use crate::pinned::Pinned;
 
@@ -47,13 +48,19 @@ pub(crate) struct Coordinator<'a> {
     prober: Prober,
     /// The group id of a ledger that is being rebuilt, and so is read although it is not the shop's yet.
     rebuilt: Option<u64>,
+    ledger_query: &'static str,
     overruns: u32,
 }
 
 impl<'a> Coordinator<'a> {
-    pub(crate) fn new(cluster: &'a ClusterConfig, rebuilt: Option<u64>) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        cluster: &'a ClusterConfig,
+        rebuilt: Option<u64>,
+        only: Option<Table>,
+    ) -> anyhow::Result<Self> {
+        let ledger_query = if only == Some(Table::Refunds) { ONLY_REFUNDS } else { "" };
         let (access, prober) = (Access::for_cluster(cluster)?, Prober::for_cluster(cluster)?);
-        Ok(Coordinator { cluster, access, prober, rebuilt, overruns: 0 })
+        Ok(Coordinator { cluster, access, prober, rebuilt, ledger_query, overruns: 0 })
     }
 
     /// Finds the shop's groups. Fails if a store is not the shop's, which no retry would change.
@@ -117,7 +124,7 @@ impl<'a> Coordinator<'a> {
         let mut probes = FuturesUnordered::new();
         for (member, wanted) in members {
             let (url, wanted) = (self.cluster.url(&member.address), wanted.to_header().unwrap_or_default());
-            let [read, snapshot] = ["/ledger", SNAPSHOT_PATH]
+            let [read, snapshot] = ["/ledger", &format!("{SNAPSHOT_PATH}?{}", self.ledger_query)]
                 .map(|path| http.get(format!("{url}{path}")).header(HEADER, &wanted));
             probes.push(async move { (member.name, succeeds(read).await, snapshot) });
         }

@@ -21,7 +21,7 @@ use crate::books::{Payments, Rows, purchase_id};
 const DATE_MAX_MS: u64 = 253_402_300_799_999;
 
 /// A table to export.
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Table {
     /// Items, including those that are sold out.
     Items,
@@ -33,6 +33,17 @@ pub enum Table {
     Charges,
     /// Refunds that were paid.
     Refunds,
+}
+
+impl Table {
+    /// The store that has its rows.
+    pub(crate) fn section(self) -> Section {
+        match self {
+            Table::Items => Section::Product,
+            Table::Accounts | Table::Purchases => Section::Customer,
+            Table::Charges | Table::Refunds => Section::Ledger,
+        }
+    }
 }
 
 /// An output format.

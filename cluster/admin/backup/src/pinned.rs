@@ -54,11 +54,11 @@ impl Pinned {
         }
     }
 
-    /// `None` once all records have arrived.
-    pub(crate) async fn next_batch(&mut self) -> anyhow::Result<Option<Records>> {
+    /// `None` once all records have arrived that `transfer` asks for.
+    pub(crate) async fn next_batch(&mut self, transfer: Transfer) -> anyhow::Result<Option<Records>> {
         if let Some(mut start) = self.start.take() {
             // If the stream is broken, reading from it gives the cause.
-            let _ = start.try_send(Transfer {});
+            let _ = start.try_send(transfer);
         }
         match self.next_part().await? {
             Part::Records(batch) => {

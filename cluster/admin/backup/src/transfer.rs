@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Seek};
 use std::time::{Duration, Instant};
 
+use agora_customer::ACCOUNTS;
+use agora_proto::admin::Transfer;
 use agora_runtime::ClusterConfig;
 use anyhow::Context;
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -12,6 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::archive::{Section, Writer, config_section, encode_batch};
 use crate::cut::{Coordinator, Cut};
+use crate::export::Table;
 
 const TRANSFERS_MAX: usize = 4;
 const STALL_MAX: Duration = Duration::from_secs(15);
@@ -33,10 +36,12 @@ pub(crate) enum Destination {
     Stream,
 }
 
-/// Returns the size of the archive. `rebuilt` is the group id of a ledger that is being rebuilt.
+/// Returns the size of the archive. `rebuilt` is the group id of a ledger that is being rebuilt. With `only`, the
+/// archive has just what that export needs.
 pub(crate) async fn transfer(
     cluster: &ClusterConfig,
     rebuilt: Option<u64>,
+    only: Option<Table>,
     file: &File,
     destination: Destination,
     timeout: Duration,
@@ -49,10 +54,11 @@ pub(crate) async fn transfer(
     let config = archived.to_toml()?;
     let mut transfers = 1;
     loop {
-        let cut = take_cut(Coordinator::new(cluster, rebuilt)?, timeout).await?;
+        let cut = take_cut(Coordinator::new(cluster, rebuilt, only)?, timeout).await?;
         let ((chunks, queued), file) = (mpsc::channel(CHUNKS_QUEUED), file.try_clone()?);
         let writer = tokio::task::spawn_blocking(move || write(&file, queued, destination));
-        let downloaded = download(config_section(&config), cut, Sink { chunks, bytes: 0, progress }).await;
+        let downloaded =
+            download(config_section(&config), cut, only, Sink { chunks, bytes: 0, progress }).await;
         let size = writer.await?.context("can't write the snapshot")?;
         match downloaded {
             Err(error) if transfers < TRANSFERS_MAX && destination != Destination::Stream => {
@@ -95,13 +101,24 @@ impl Sink<'_> {
     }
 }
 
-async fn download(config: Bytes, mut cut: Cut, mut sink: Sink<'_>) -> anyhow::Result<()> {
+async fn download(
+    config: Bytes,
+    mut cut: Cut,
+    only: Option<Table>,
+    mut sink: Sink<'_>,
+) -> anyhow::Result<()> {
+    let is_needed = |section| only.is_none_or(|table| table.section() == section);
+    let transfer = Transfer { table: if only == Some(Table::Accounts) { ACCOUNTS.0.into() } else { 0 } };
     sink.put(Section::Config, config).await?;
-    while let Some(chunk) = receive(Section::Ledger, cut.ledger.chunk()).await? {
+    while is_needed(Section::Ledger)
+        && let Some(chunk) = receive(Section::Ledger, cut.ledger.chunk()).await?
+    {
         sink.put(Section::Ledger, chunk).await?;
     }
     for (section, mut pinned) in [(Section::Customer, cut.customer), (Section::Product, cut.product)] {
-        while let Some(batch) = receive(section, pinned.next_batch()).await? {
+        while is_needed(section)
+            && let Some(batch) = receive(section, pinned.next_batch(transfer)).await?
+        {
             sink.put(section, encode_batch(&batch)).await?;
         }
     }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, Timestamp,
+    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, TableId,
+    Timestamp,
 };
 use agora_proto::shop;
 use bytes::Bytes;
@@ -117,6 +118,11 @@ pub trait FrozenState: Send + Sync {
     /// All records, in a fixed order.
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_>;
 
+    /// Those of one table, or any that include them.
+    fn table(&self, _id: TableId) -> Box<dyn Iterator<Item = Record> + '_> {
+        self.records()
+    }
+
     /// Derived index entries, which the checksum also covers.
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         Box::new(std::iter::empty())
@@ -138,6 +144,9 @@ pub trait FrozenState: Send + Sync {
 impl<M: StateMachine> FrozenState for M {
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         StateMachine::records(self)
+    }
+    fn table(&self, id: TableId) -> Box<dyn Iterator<Item = Record> + '_> {
+        StateMachine::table(self, id)
     }
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
         StateMachine::indexes(self)
