@@ -5,7 +5,10 @@ use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
+use axum::BoxError;
+use axum::http::Extensions;
 use axum::http::header::{AUTHORIZATION, HeaderMap};
+use hyper_util::client::legacy::connect::{Connection, HttpInfo};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -14,7 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::{self, Endpoint, Uri};
-use tower::util::BoxService;
+use tower::util::{BoxService, MapResultLayer};
 
 use crate::faults::{self, Direction, Wire};
 use crate::revocable::Peer;
@@ -97,7 +100,10 @@ impl Dialer {
 
     /// An HTTP/1.1 client that ignores the environment's proxy and follows certificate reloads.
     pub fn http(&self) -> reqwest::ClientBuilder {
-        let builder = reqwest::Client::builder().no_proxy().default_headers(self.headers());
+        let mut builder = reqwest::Client::builder().no_proxy().default_headers(self.headers());
+        if let Some(secret) = self.secret.clone() {
+            builder = builder.connector_layer(MapResultLayer::new(move |made| checked(&secret, made)));
+        }
         match self.tls.as_ref().and_then(|verifier| verifier.config(b"http/1.1").ok()) {
             Some(config) => builder.use_preconfigured_tls(config),
             None => builder,
@@ -122,6 +128,9 @@ impl Dialer {
         let link = address.to_string();
         faults::cross(&link, Direction::Out).await;
         let tcp = connect(&address).await?;
+        if let Some(secret) = &self.secret {
+            secret.check_server(tcp.peer_addr()?)?;
+        }
         tcp.set_nodelay(true)?;
         let tcp = Wire::new(tcp, link);
         let Some(verifier) = self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
@@ -136,6 +145,14 @@ impl Dialer {
         tls.fill_buf().await.map_err(failed)?;
         Ok(TokioIo::new(server.identified_by(tls.get_ref().1).guard(tls)))
     }
+}
+
+/// A connection that reqwest has made, if it may carry the secret.
+fn checked<C: Connection>(secret: &Secret, made: Result<C, BoxError>) -> Result<C, BoxError> {
+    let (connection, mut facts) = (made?, Extensions::new());
+    connection.connected().get_extras(&mut facts);
+    secret.check_server(facts.get::<HttpInfo>().ok_or("the server's address is unknown")?.remote_addr())?;
+    Ok(connection)
 }
 
 async fn connect(address: &HostPort) -> io::Result<TcpStream> {

@@ -14,6 +14,7 @@ mod guard;
 mod hedge;
 mod host_port;
 mod inspect;
+mod listeners;
 mod pacing;
 mod requirements;
 mod resolve;

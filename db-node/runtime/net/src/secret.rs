@@ -2,6 +2,7 @@
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -12,6 +13,8 @@ use axum::http::HeaderValue;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
+
+use crate::listeners;
 
 const CHARS: RangeInclusive<usize> = 16..=256;
 /// The file decides, so that all processes agree again after it was replaced.
@@ -27,6 +30,8 @@ pub struct Secret {
 struct Known {
     /// `None` until the file has been seen.
     text: Option<String>,
+    /// The file's owner, or until then this process's user.
+    owner: u32,
     read_at: Instant,
     changes: u64,
 }
@@ -41,11 +46,12 @@ impl Secret {
     /// The file is there, but can't be used.
     pub fn open(data: &Path) -> io::Result<Secret> {
         let path: PathBuf = std::path::absolute(data.join(Secret::FILE))?;
-        let text = match read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            read => Some(read.map_err(|error| failed("use", &path, &error))?),
-        };
-        let known = Known { text, read_at: Instant::now(), changes: 0 };
+        let owner = nix::unistd::geteuid().as_raw();
+        let mut known = Known { text: None, owner, read_at: Instant::now(), changes: 0 };
+        match known.reread(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            read => read.map_err(|error| failed("use", &path, &error))?,
+        }
         Ok(Secret { path: path.into(), known: Arc::new(known.into()) })
     }
 
@@ -60,7 +66,7 @@ impl Secret {
             let text = self.known.lock().text.clone().unwrap_or_else(random);
             write_new(&self.path, &text).map_err(|error| failed("create", &self.path, &error))?;
         }
-        self.reread(&mut self.known.lock()).map_err(|error| failed("use", &self.path, &error))
+        self.known.lock().reread(&self.path).map_err(|error| failed("use", &self.path, &error))
     }
 
     /// The header `Authorization`, and how often it has changed.
@@ -68,7 +74,7 @@ impl Secret {
         let mut known = self.known.lock();
         if known.text.is_none() || known.read_at.elapsed() >= REREAD_AFTER {
             // The last secret stays in use while the file is missing or flawed.
-            drop(self.reread(&mut known));
+            drop(known.reread(&self.path));
         }
         let mut value =
             known.text.as_ref().and_then(|text| HeaderValue::try_from(format!("Bearer {text}")).ok());
@@ -85,11 +91,26 @@ impl Secret {
         matches() || self.create().is_ok() && matches()
     }
 
-    fn reread(&self, known: &mut Known) -> io::Result<()> {
-        known.read_at = Instant::now();
-        let text = Some(read(&self.path)?);
-        known.changes += u64::from(text != known.text);
-        known.text = text;
+    /// Any user may listen on the port of a stopped process. Only one who can read the secret anyway may be called.
+    pub(crate) fn check_server(&self, address: SocketAddr) -> io::Result<()> {
+        // The file may have appeared since.
+        self.authorization();
+        let user = listeners::user_at(address)?;
+        if user == 0 || user == self.known.lock().owner {
+            return Ok(());
+        }
+        let why =
+            format!("another user (uid {user}) listens at {address}, and must not get the cluster's secret");
+        Err(io::Error::new(ErrorKind::PermissionDenied, why))
+    }
+}
+
+impl Known {
+    fn reread(&mut self, path: &Path) -> io::Result<()> {
+        self.read_at = Instant::now();
+        let (text, owner) = read(path)?;
+        self.changes += u64::from(Some(&text) != self.text.as_ref());
+        (self.text, self.owner) = (Some(text), owner);
         Ok(())
     }
 }
@@ -112,9 +133,11 @@ fn presented(authorization: &HeaderValue) -> Option<Vec<u8>> {
     }
 }
 
-fn read(path: &Path) -> io::Result<String> {
+/// The text and its owner.
+fn read(path: &Path) -> io::Result<(String, u32)> {
     let file = File::open(path)?;
-    if file.metadata()?.mode() & 0o077 != 0 {
+    let metadata = file.metadata()?;
+    if metadata.mode() & 0o077 != 0 {
         return Err(io::Error::other(
             "other users may read it; stop the cluster and delete it, to get a new one",
         ));
@@ -126,7 +149,7 @@ fn read(path: &Path) -> io::Result<String> {
             format!("it must hold {min} to {max} ASCII characters and no space; delete it, to get a new one");
         return Err(io::Error::other(why));
     }
-    Ok(text)
+    Ok((text, metadata.uid()))
 }
 
 fn write_new(path: &Path, text: &str) -> io::Result<()> {
@@ -154,6 +177,7 @@ mod tests {
     use rand::prelude::*;
 
     use super::*;
+    use crate::{CertRole, Dialer, Proof};
 
     fn server(data: &Path) -> Secret {
         let secret = Secret::open(data).unwrap();
@@ -173,7 +197,7 @@ mod tests {
         assert!(servers.iter().all(|server| server.admits(operator.authorization().0.as_ref())));
         assert_eq!(fs::read_dir(data).unwrap().count(), 1);
         assert_eq!(fs::metadata(&operator.path).unwrap().mode() & 0o777, 0o600);
-        assert!(!format!("{operator:?}").contains(&read(&operator.path).unwrap()));
+        assert!(!format!("{operator:?}").contains(&read(&operator.path).unwrap().0));
     }
 
     #[test]
@@ -207,11 +231,33 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn nothing_is_sent_to_a_listener_of_another_user() {
+        let data = tempfile::tempdir().unwrap();
+        let secret = server(data.path());
+        // Otherwise the next read would set the owner back.
+        fs::remove_file(&secret.path).unwrap();
+        let dialer = Dialer::new(&Proof::Secret(secret.clone()), CertRole::Product);
+        for (is_grpc, is_owner) in [(false, false), (false, true), (true, false), (true, true)] {
+            let (listener, user) = listeners::tests::listen("127.0.0.1", 0).unwrap();
+            secret.known.lock().owner = user + u32::from(!is_owner);
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let first_bytes = tokio::task::spawn_blocking(move || listener.accept()?.0.read(&mut [0; 64]));
+            let outcome = if is_grpc {
+                format!("{:?}", dialer.connect(url.try_into().unwrap()).await.map(std::mem::forget))
+            } else {
+                format!("{:?}", dialer.http().build().unwrap().get(url).send().await)
+            };
+            assert_eq!(outcome.contains("another user"), !is_owner, "{outcome}");
+            assert_eq!(first_bytes.await.unwrap().unwrap() > 0, is_owner, "{outcome}");
+        }
+    }
+
     #[test]
     fn only_the_whole_secret_is_admitted() {
         let (data, mut rng) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(1));
         let secret = server(data.path());
-        let text = read(&secret.path).unwrap();
+        let text = read(&secret.path).unwrap().0;
         let admits = |header: String| secret.admits(HeaderValue::try_from(header).ok().as_ref());
         for _ in 0..500 {
             let user: String = (0..rng.random_range(0..9)).map(|_| rng.random_range('a'..='z')).collect();
