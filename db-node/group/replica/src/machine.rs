@@ -62,6 +62,8 @@ pub(crate) trait AnyMachine: FrozenState {
     fn is_long(&self, query: &[u8]) -> bool;
     fn is_premature(&self, query: &[u8]) -> bool;
     fn cloned(&self) -> Box<dyn AnyMachine>;
+    /// Leaves an empty machine.
+    fn take(&mut self) -> Box<dyn AnyMachine>;
     /// Takes a snapshot in constant time.
     fn frozen(&self) -> Arc<dyn FrozenState>;
 }
@@ -106,6 +108,10 @@ impl<M: StateMachine> AnyMachine for M {
 
     fn cloned(&self) -> Box<dyn AnyMachine> {
         Box::new(self.clone())
+    }
+
+    fn take(&mut self) -> Box<dyn AnyMachine> {
+        Box::new(std::mem::take(self))
     }
 
     fn frozen(&self) -> Arc<dyn FrozenState> {

@@ -57,6 +57,11 @@ impl HistoryRows {
         HistoryRows { id, history: history.clone(), stored, buffer, buffered_bytes: 0, changed }
     }
 
+    /// Lets go of the store, and forgets every row.
+    pub fn close(&mut self) {
+        *self = HistoryRows::new(self.id, &History::default());
+    }
+
     pub(crate) fn id(&self) -> TableId {
         self.id
     }

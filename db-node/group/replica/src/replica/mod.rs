@@ -117,6 +117,16 @@ impl State {
     }
 }
 
+/// Freeing a million rows takes over a second, for which no exit should wait. Only the history store closes at once.
+impl Drop for State {
+    fn drop(&mut self) {
+        let mut machine = self.machine.take();
+        machine.history_rows().into_iter().for_each(agora_machine::HistoryRows::close);
+        // Without a thread, it is freed here.
+        let _ = std::thread::Builder::new().name("state-freer".into()).spawn(move || drop(machine));
+    }
+}
+
 fn run(machine: &dyn AnyMachine, local_now: Timestamp, query: &Query) -> Response {
     machine.query(local_now, &query.query).map_err(|Malformed(why)| Failure::Malformed(why))
 }
@@ -446,7 +456,7 @@ impl Replica {
         self.core.unmeasured_bytes.store(u64::MAX / 2, Ordering::Relaxed);
         self.core.clock.trail.jump(&*state.machine);
         self.core.clock.observe(&*state.machine);
-        // The old state may be large, so free it after releasing the lock.
+        // Closing the old history store may take long, so do it after releasing the lock.
         let _old =
             std::mem::replace(&mut *self.core.state.write(), State::new(state.machine, Some(position)));
         self.core.news.publish_all();
