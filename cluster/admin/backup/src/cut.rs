@@ -48,7 +48,7 @@ pub(crate) struct Coordinator<'a> {
     prober: Prober,
     /// The group id of a ledger that is being rebuilt, and so is read although it is not the shop's yet.
     rebuilt: Option<u64>,
-    ledger_query: &'static str,
+    ledger_query: String,
     overruns: u32,
 }
 
@@ -58,7 +58,8 @@ impl<'a> Coordinator<'a> {
         rebuilt: Option<u64>,
         only: Option<Table>,
     ) -> anyhow::Result<Self> {
-        let ledger_query = if only == Some(Table::Refunds) { ONLY_REFUNDS } else { "" };
+        let ledger_query =
+            if only == Some(Table::Refunds) { format!("?{ONLY_REFUNDS}") } else { String::new() };
         let (access, prober) = (Access::for_cluster(cluster)?, Prober::for_cluster(cluster)?);
         Ok(Coordinator { cluster, access, prober, rebuilt, ledger_query, overruns: 0 })
     }
@@ -124,7 +125,7 @@ impl<'a> Coordinator<'a> {
         let mut probes = FuturesUnordered::new();
         for (member, wanted) in members {
             let (url, wanted) = (self.cluster.url(&member.address), wanted.to_header().unwrap_or_default());
-            let [read, snapshot] = ["/ledger", &format!("{SNAPSHOT_PATH}?{}", self.ledger_query)]
+            let [read, snapshot] = ["/ledger", &format!("{SNAPSHOT_PATH}{}", self.ledger_query)]
                 .map(|path| http.get(format!("{url}{path}")).header(HEADER, &wanted));
             probes.push(async move { (member.name, succeeds(read).await, snapshot) });
         }
