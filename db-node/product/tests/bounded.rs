@@ -1,8 +1,10 @@
 //! Each query has a bound on its steps, and most cost about what they return. `prices` tests a long walk.
 
 use agora_machine::{CLUSTER_VERSION, steps};
+use agora_proto::limits::RESERVATION_KEPT;
 use agora_proto::v1::product::query::Body;
 use agora_proto::v1::product::*;
+use bytes::Bytes;
 use rand::prelude::*;
 
 use crate::common::described::register;
@@ -64,6 +66,17 @@ fn every_query_stays_within_its_steps() {
         let item = RegisterItem { category: n as u32 % 500, price_cents: 100 + n, ..shoe() };
         shop.offer(register(item, details, &format!("Category {}", n % 500))).unwrap();
     }
+    for n in 0..5 * PAGE as u128 {
+        let purchase_id = Bytes::copy_from_slice(&n.to_be_bytes());
+        let lines = vec![ReserveLine { item: Some(id(n as u32 % 500, 1 + n as u64 / 500)), quantity: 1 }];
+        shop.run(command::Body::Reserve(Reserve { purchase_id: purchase_id.clone(), buyer_id: 5, lines }));
+        shop.run(command::Body::CommitReservation(CommitReservation {
+            purchase_id,
+            authorization_id: "a".into(),
+        }));
+    }
+    shop.now += RESERVATION_KEPT.as_millis() as u64;
+    assert!(steps_of(&shop, Body::ListSold(ListSold { limit: 100 })) >= 100);
     let ids = GetItems { ids: (1..=100).map(|number| id(7, number)).collect() };
     for query in [
         Body::GetSellerRating(GetSellerRating { seller_id: 1 }),
@@ -72,7 +85,6 @@ fn every_query_stays_within_its_steps() {
         Body::GetItems(ids.clone()),
         Body::GetDescribedItems(ids),
         Body::ListCategories(ListCategories { limit: 100, after: None }),
-        Body::ListSold(ListSold { limit: 100 }),
         Body::ListItemsOfSeller(own_page()),
         Body::ListDescribedItems(own_page()),
         Body::Search(Search { keywords: shoe().keywords, limit: 100, ..Default::default() }),

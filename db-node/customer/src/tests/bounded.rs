@@ -15,15 +15,13 @@ fn bound(query: &Question) -> usize {
     match query {
         GetCredentials(_) | GetSession(_) | GetCart(_) | GetSavedCart(_) | GetAccount(_)
         | GetChallenge(_) => 20,
-        GetUnfinished(_) | GetUnfinishedRefunds(_) | ListWithdrawals(_) | GetSigningKeys(_) | MatchKey(_) => {
-            20
-        }
+        GetUnfinished(_) | GetUnfinishedRefunds(_) | GetSigningKeys(_) | MatchKey(_) => 20,
         GetLastBackup(_) | GetAnyPurchase(_) | GetPurchase(_) | GetPurchaseDetails(_) | GetOrder(_) => 20,
         GetSoldLine(_) | ListSalesOfOrder(_) => 20,
         ListPurchases(_) | ListOrders(_) | ListSales(_) | ListSoldLines(_) | ListEvents(_) => {
             12 * LIMIT as usize
         }
-        GetOver(_) | FindAccount(_) => 12 * LIMIT as usize,
+        GetOver(_) | FindAccount(_) | ListWithdrawals(_) => 12 * LIMIT as usize,
         HasBought(_) => 4 * PURCHASES_SEARCHED,
     }
 }
@@ -40,6 +38,20 @@ fn every_query_stays_within_its_steps() {
         shop.run(Change::BeginPurchase(begin)).unwrap();
         let Change::CompletePurchase(complete) = complete(0, &[(1, 1)]) else { unreachable!() };
         shop.run(Change::CompletePurchase(CompletePurchase { purchase_id, ..complete })).unwrap();
+    }
+    // Unfinished work: refunds, purchases, and closed sellers whose items are due to go.
+    for n in 1..=ORDERS {
+        let token_hash = Bytes::from(id(n).repeat(2));
+        let cancel =
+            ChangeLine { token_hash: token(BUYER), purchase_id: id(n), item: item(1), ..Default::default() };
+        shop.run(Change::ChangeLine(ChangeLine { to: LineStatus::Cancelled.into(), ..cancel })).unwrap();
+        shop.run(login(Role::Buyer, 2, token_hash.clone())).unwrap();
+        let add =
+            AddToCart { token_hash: token_hash.clone(), item: item(1), quantity: 1, available: Some(1) };
+        shop.run(Change::AddToCart(add)).unwrap();
+        let begin = BeginPurchase { token_hash, purchase_id: id(ORDERS + n), resume_only: false };
+        shop.run(Change::BeginPurchase(begin)).unwrap();
+        shop.db.security.withdrawals.insert(n as u64 + 100, 0);
     }
     shop.run_as(key(1, 1), account(Role::Buyer, "keyed")).unwrap();
     let (buyer, seller_id) = (Role::Buyer.into(), SELLER.into());
