@@ -454,10 +454,8 @@ impl Injector {
         let mut inspection = Inspection::default();
         while stop.run_until_cancelled(sleep(INSPECT_EVERY)).await.is_some() {
             // An unresponsive launcher is reported by the calls that control processes.
-            for (name, how) in self.cluster.died().await.unwrap_or_default() {
-                if self.may_exit.lock().contains(&name) {
-                    continue;
-                }
+            let survey = async { self.cluster.died().await.unwrap_or_default() };
+            for (name, how) in unexcused(&self.may_exit, survey).await {
                 self.timeline.add(Happening::Died { process: name.clone(), how: how.clone() });
                 inspection.died.push(format!("{name}: {how}"));
                 self.hit.lock().insert(name.clone());
@@ -480,6 +478,17 @@ impl Injector {
         self.hit.lock().remove(name);
         Ok(())
     }
+}
+
+/// The exits that a survey finds, except those that a fault allowed at its start or its end.
+async fn unexcused(
+    may_exit: &Mutex<BTreeSet<String>>,
+    survey: impl Future<Output = Vec<(String, String)>>,
+) -> Vec<(String, String)> {
+    let before = may_exit.lock().clone();
+    let mut died = survey.await;
+    died.retain(|(name, _)| !before.contains(name) && !may_exit.lock().contains(name));
+    died
 }
 
 /// The link cuts that implement a fault.
@@ -512,6 +521,18 @@ mod tests {
     fn a_majority_and_one_frontend_of_each_kind_always_stay() {
         assert_eq!([1, 2, 3, 4, 5].map(|all| max_down(Role::Product, all)), [0, 0, 1, 1, 2]);
         assert_eq!([1, 4].map(|all| max_down(Role::Buyer, all)), [0, 3]);
+    }
+
+    #[tokio::test]
+    async fn a_fault_that_ends_or_begins_during_a_survey_excuses_only_its_victim() {
+        let may_exit = Mutex::new(BTreeSet::from(["ended".to_owned()]));
+        let exit = |name: &str| (name.to_owned(), "exit code 1".to_owned());
+        let survey = async {
+            *may_exit.lock() = ["begun".to_owned()].into();
+            ["ended", "begun", "crashed"].map(exit).into()
+        };
+        assert_eq!(unexcused(&may_exit, survey).await, [exit("crashed")]);
+        assert_eq!(unexcused(&may_exit, async { vec![exit("ended")] }).await, [exit("ended")]);
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl fmt::Display for Happening {
             Happening::Ready { process, .. } => write!(f, "{process} is ready again"),
             Happening::Background { ails } => write!(f, "whole run: {ails}"),
             Happening::LeftOut { fault, target, why } => {
-                write!(f, "skipped: {target} is not {fault} ({why})")
+                write!(f, "skipped: {fault}, for {target} ({why})")
             }
             Happening::Died { process, how } => write!(f, "{process} exited unexpectedly: {how}"),
             Happening::Leads { group, process, term } => write!(f, "{group} {term}: {process}"),
