@@ -183,6 +183,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_an_export_of_refunds_adds_a_query_to_the_ledgers_path() {
+        let cluster = ClusterConfig::default();
+        let query = |only| Coordinator::new(&cluster, None, only).unwrap().ledger_query;
+        assert_eq!([None, Some(Table::Charges), Some(Table::Refunds)].map(query), ["", "", "?refunds"]);
+    }
+
+    #[test]
     fn the_hold_grows_only_after_repeated_overruns_and_is_capped() {
         let holds = [0, 2, 3, 6, 9, u32::MAX].map(|overruns| hold_duration(overruns).as_millis());
         assert_eq!(holds, [200, 200, 400, 800, 1600, 1600]);
