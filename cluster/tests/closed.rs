@@ -10,6 +10,7 @@ use std::process::Command;
 use agora_clients::{BuyerClient, SellerClient};
 use agora_net::{Credentials, Dialer, HostPort, PemFiles, Proof, Secret};
 use agora_runtime::{ClusterConfig, Role, Tls};
+use nix::unistd::{geteuid, setfsuid};
 use prost::Message;
 use prost_types::FileDescriptorSet;
 use reqwest::Method;
@@ -190,6 +191,28 @@ fn an_operator_needs_the_secret_and_gets_it_back_if_it_is_deleted() {
     let [first, second] =
         ["data", "restored"].map(|data| fs::read(home.path().join(data).join("secret")).unwrap());
     assert_ne!(first, second);
+}
+
+#[test]
+fn commands_name_another_user_on_a_stopped_nodes_port_and_send_nothing() {
+    if !geteuid().is_root() {
+        assert!(std::env::var_os("CI").is_none(), "this test needs root");
+        return eprintln!("skipped: it needs root");
+    }
+    let (home, file) = (tempfile::tempdir().unwrap(), small_cluster(Path::new("data")));
+    write(&file, home.path());
+    Secret::open(&home.path().join("data")).unwrap().create().unwrap();
+    let root = setfsuid(4242.into());
+    let listener = std::net::TcpListener::bind(file.product[0].address.to_string());
+    setfsuid(root);
+    let listener = listener.unwrap();
+
+    let (code, said) = run_in(home.path(), "backup shop.bak --config small.toml");
+    assert!(code == 1 && said.contains("another user (uid 4242)"), "{said}");
+    until_health(home.path(), "--config small.toml", 2, &["free the port of at least 1 of product-1"]);
+    listener.set_nonblocking(true).unwrap();
+    let sent = listener.incoming().map_while(Result::ok).map(|it| std::io::read_to_string(it).unwrap());
+    assert_eq!(BTreeSet::from_iter(sent), [String::new()].into());
 }
 
 #[test]

@@ -99,6 +99,7 @@ impl Checksums {
 
 pub(crate) const CHECK_CERTIFICATES: &str = "TLS fails, so check your certificate and those of";
 const CHECK_SECRET: &str = "the secret is refused, so check that your data directory is that of";
+const CHECK_USER: &str = "another user listens there, so check your data directory, or free the port of";
 
 /// An operator's proof.
 #[derive(Clone, Debug)]
@@ -383,7 +384,11 @@ impl Prober {
         let is_refused = if process.ready || process.applied.is_some() {
             false
         } else if role.is_group() {
-            matches!(self.call_status(role, address, StatusRequest::default()).await, Ok(Err(status)) if is_refusal(&status))
+            let status = self.call_status(role, address, StatusRequest::default()).await.ok()?.err()?;
+            if other_user(&status).is_some() {
+                return Some(CHECK_USER);
+            }
+            is_refusal(&status)
         } else {
             has_tls
                 && self
@@ -401,13 +406,19 @@ impl Prober {
         let mut answers: FuturesUnordered<_> = stores
             .map(|(role, _, address)| self.call_status(role, address, StatusRequest::default()))
             .collect();
-        let mut is_refused = false;
+        let (mut is_refused, mut stranger) = (false, None);
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok(Ok(_)) => return Ok(()),
-                Ok(Err(status)) => is_refused |= is_refusal(&status),
+                Ok(Err(status)) => {
+                    is_refused |= is_refusal(&status);
+                    stranger = stranger.or(other_user(&status).map(ToString::to_string));
+                }
                 Err(_) => {}
             }
+        }
+        if let Some(stranger) = stranger {
+            anyhow::bail!("{stranger}: if that user runs the cluster, give its data directory with --data");
         }
         anyhow::ensure!(
             !is_refused,
@@ -534,6 +545,10 @@ pub fn describe(status: &tonic::Status) -> String {
 fn is_refusal(status: &tonic::Status) -> bool {
     matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
         || agora_net::is_tls_refusal(status)
+}
+
+fn other_user(status: &tonic::Status) -> Option<&agora_net::OtherUser> {
+    cause::<io::Error>(status)?.get_ref()?.downcast_ref()
 }
 
 fn cause<E: Error + 'static>(error: &dyn Error) -> Option<&E> {

@@ -34,7 +34,7 @@ pub use guard::{Guard, Proof};
 pub use hedge::{HANDSHAKE_TIMEOUT, hedged};
 pub use host_port::{AddressError, HostPort};
 pub use requirements::{Usage, Validity};
-pub use secret::Secret;
+pub use secret::{OtherUser, Secret};
 
 /// A connection, with or without TLS.
 pub type Stream = Box<dyn Io>;

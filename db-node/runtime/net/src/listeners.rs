@@ -2,30 +2,40 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
 const LISTENING: &str = "0A";
 /// Listeners come first. To fill a larger buffer, the kernel would go on to walk all connections.
 const BUFFER_BYTES: usize = 512;
 
-/// The user id. The kernel lets no two users listen where one connection could reach either.
+/// The user id of the listener that a connection to this address reaches.
 pub fn user_at(address: SocketAddr) -> io::Result<u32> {
-    for table in TABLES {
-        for row in BufReader::with_capacity(BUFFER_BYTES, File::open(table)?).lines() {
-            if let Some((bound, user)) = listener(&row?)
-                && bound.port() == address.port()
-                && (bound.ip().is_unspecified() || bound.ip() == address.ip().to_canonical())
-                && (bound.is_ipv6() || address.ip().to_canonical().is_ipv4())
-            {
-                return Ok(user);
-            }
+    for table in &TABLES[usize::from(address.ip().to_canonical().is_ipv6())..] {
+        let rows = BufReader::with_capacity(BUFFER_BYTES, File::open(table)?).lines();
+        if let Some(user) = user_in(rows, address)? {
+            return Ok(user);
         }
     }
-    Err(io::Error::new(
-        ErrorKind::ConnectionRefused,
-        format!("no process of this machine listens at {address}"),
-    ))
+    let why = format!("no process of this machine listens at {address}");
+    Err(io::Error::new(ErrorKind::ConnectionRefused, why))
+}
+
+/// Two users can't listen where one connection could reach either. But a table does not show whether `[::]` takes IPv4
+/// too, so that counts only if nothing else matches.
+fn user_in(rows: impl Iterator<Item = io::Result<String>>, address: SocketAddr) -> io::Result<Option<u32>> {
+    let (ip, mut of_any) = (address.ip().to_canonical(), None);
+    for row in rows {
+        let Some((bound, user)) = listener(&row?).filter(|it| it.0.port() == address.port()) else {
+            continue;
+        };
+        if bound.ip() == Ipv6Addr::UNSPECIFIED {
+            of_any = Some(user);
+        } else if bound.ip() == ip || bound.ip().is_unspecified() && ip.is_ipv4() {
+            return Ok(Some(user));
+        }
+    }
+    Ok(of_any)
 }
 
 fn listener(row: &str) -> Option<(SocketAddr, u32)> {
@@ -77,6 +87,21 @@ pub mod tests {
         for (bound, reached) in [("0.0.0.0", "127.0.0.9"), ("::1", "::1"), ("::", "127.0.0.9")] {
             let Ok((listener, user)) = listen(bound, 0) else { continue };
             assert_eq!(at(reached, listener.local_addr().unwrap().port()), Some(user), "{bound}");
+        }
+    }
+
+    #[test]
+    fn an_ipv6_wildcard_hides_no_other_listener() {
+        let row = |(ip, user): (&str, u32)| {
+            let bytes = ip.parse::<Ipv6Addr>().unwrap().octets();
+            let word = |word: &[u8]| format!("{:08X}", u32::from_ne_bytes(word.try_into().unwrap()));
+            Ok(format!("0: {}:1F40 0:0 0A 0:0 0:0 0 {user}", String::from_iter(bytes.chunks(4).map(word))))
+        };
+        for (other, user) in
+            [("::ffff:127.0.0.1", 7), ("::ffff:0.0.0.0", 7), ("::ffff:127.0.0.2", 0), ("::1", 0)]
+        {
+            let rows = [("::", 0), (other, 7)].map(row).into_iter();
+            assert_eq!(user_in(rows, ([127, 0, 0, 1], 8000).into()).unwrap(), Some(user), "{other}");
         }
     }
 

@@ -27,11 +27,19 @@ pub struct Secret {
     known: Arc<Mutex<Known>>,
 }
 
+/// The payload of the [`io::Error`] that refuses a server.
+#[derive(Debug, thiserror::Error)]
+#[error("another user (uid {user}) listens at {address}, and must not get the cluster's secret")]
+pub struct OtherUser {
+    user: u32,
+    address: SocketAddr,
+}
+
 struct Known {
     /// `None` until the file has been seen.
     text: Option<String>,
-    /// The file's owner, or until then this process's user.
-    owner: u32,
+    /// This process's user, and the file's owner.
+    readers: [u32; 2],
     read_at: Instant,
     changes: u64,
 }
@@ -46,8 +54,8 @@ impl Secret {
     /// The file is there, but can't be used.
     pub fn open(data: &Path) -> io::Result<Secret> {
         let path: PathBuf = std::path::absolute(data.join(Secret::FILE))?;
-        let owner = nix::unistd::geteuid().as_raw();
-        let mut known = Known { text: None, owner, read_at: Instant::now(), changes: 0 };
+        let readers = [nix::unistd::geteuid().as_raw(); 2];
+        let mut known = Known { text: None, readers, read_at: Instant::now(), changes: 0 };
         match known.reread(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             read => read.map_err(|error| failed("use", &path, &error))?,
@@ -96,12 +104,10 @@ impl Secret {
         // The file may have appeared since.
         self.authorization();
         let user = listeners::user_at(address)?;
-        if user == 0 || user == self.known.lock().owner {
+        if user == 0 || self.known.lock().readers.contains(&user) {
             return Ok(());
         }
-        let why =
-            format!("another user (uid {user}) listens at {address}, and must not get the cluster's secret");
-        Err(io::Error::new(ErrorKind::PermissionDenied, why))
+        Err(io::Error::new(ErrorKind::PermissionDenied, OtherUser { user, address }))
     }
 }
 
@@ -110,7 +116,7 @@ impl Known {
         self.read_at = Instant::now();
         let (text, owner) = read(path)?;
         self.changes += u64::from(Some(&text) != self.text.as_ref());
-        (self.text, self.owner) = (Some(text), owner);
+        (self.text, self.readers[1]) = (Some(text), owner);
         Ok(())
     }
 }
@@ -240,7 +246,7 @@ mod tests {
         let dialer = Dialer::new(&Proof::Secret(secret.clone()), CertRole::Product);
         for (is_grpc, is_owner) in [(false, false), (false, true), (true, false), (true, true)] {
             let (listener, user) = listeners::tests::listen("127.0.0.1", 0).unwrap();
-            secret.known.lock().owner = user + u32::from(!is_owner);
+            secret.known.lock().readers = [user + 1, user + u32::from(!is_owner)];
             let url = format!("http://{}", listener.local_addr().unwrap());
             let first_bytes = tokio::task::spawn_blocking(move || listener.accept()?.0.read(&mut [0; 64]));
             let outcome = if is_grpc {
@@ -248,7 +254,7 @@ mod tests {
             } else {
                 format!("{:?}", dialer.http().build().unwrap().get(url).send().await)
             };
-            assert_eq!(outcome.contains("another user"), !is_owner, "{outcome}");
+            assert_eq!(outcome.contains("OtherUser"), !is_owner, "{outcome}");
             assert_eq!(first_bytes.await.unwrap().unwrap() > 0, is_owner, "{outcome}");
         }
     }
