@@ -1,12 +1,16 @@
 //! Real nodes that return to their group on an old copy of their directory, on a corrupt one, or with too little space.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use agora_proto::alarm::Kind;
 use agora_runtime::Role;
 use futures::future::join_all;
 
+use crate::nodes::accounts::create_buyer;
+use crate::nodes::items::register_item;
 use crate::nodes::members::{Members, until};
+use crate::nodes::{Nodes, deadline};
 use crate::small_disk::SmallDisk;
 
 async fn an_old_copy_is_shut_out_until_it_is_repaired(role: Role) {
@@ -111,4 +115,39 @@ async fn without_automatic_repair_corruption_stops_a_start_and_is_remembered_alt
     trio.start(&[0]);
     until("it runs", async || trio.nodes.status(&name, false).await.is_some()).await;
     assert!(trio.alarm(0, Kind::Damaged).await.unwrap().contains("its identity file"));
+}
+
+/// Otherwise a quorum with an old copy could overwrite the entries, before any position shows the fork.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_killed_node_knows_by_itself_what_it_had_seen_committed() {
+    let mut nodes = Nodes::new(3, 3);
+    nodes.start_all();
+    let (customer, product, until) = (nodes.customer(), nodes.product(), deadline());
+    create_buyer(&customer, "first").await;
+    register_item(&product, "first").await;
+    for (role, names) in [
+        (Role::Customer, ["customer-1", "customer-2", "customer-3"]),
+        (Role::Product, ["product-1", "product-2", "product-3"]),
+    ] {
+        match role {
+            Role::Customer => _ = create_buyer(&customer, "last").await,
+            _ => _ = register_item(&product, "last").await,
+        }
+        let mut seen = Vec::new();
+        for name in names {
+            seen.push(nodes.status(name, false).await.map_or(0, |status| status.applied));
+        }
+        let (applied, name) = seen.into_iter().zip(names).max().unwrap();
+        let noted = || agora_storage::position_of(&nodes.file.data_of(name))?.committed;
+        while noted().is_none_or(|entry| entry.index < applied) {
+            assert!(Instant::now() < until, "{name} notes no commit");
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        nodes.kill_all(&names);
+        nodes.start(role, name);
+        while nodes.status(name, false).await.is_none_or(|status| status.applied < applied) {
+            assert!(Instant::now() < until, "{name} has forgotten that {applied} is committed");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
 }

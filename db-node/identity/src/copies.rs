@@ -53,10 +53,18 @@ pub fn is_as_late(a: &Position, b: &Position) -> bool {
     match (a.era, b.era) {
         _ if a.generation != b.generation => a.generation > b.generation || contains(a, b),
         _ if a.shop != b.shop || have_forked(a, b) => contains(a, b),
+        (Some(_), Some(_)) if lacks_commit(a, b) => false,
+        (Some(_), Some(_)) if lacks_commit(b, a) => contains(a, b),
         // As in an election, since an entry may be committed although neither has applied it.
         (Some(_), Some(_)) => (a.era, a.index) >= (b.era, b.index),
         _ => contains(a, b) && (!contains(b, a) || a.index >= b.index),
     }
+}
+
+/// A quorum with an old copy can begin a later era without entries that were committed.
+fn lacks_commit(a: &Position, b: &Position) -> bool {
+    b.committed.is_some_and(|committed| a.index < committed.index.min(b.index))
+        || a.committed.map(|committed| committed.era) > b.era && !contains(a, b)
 }
 
 /// The copy to go on from. `None` if there is none, or if two have diverged: each has writes that the other lacks.
@@ -69,7 +77,10 @@ pub fn latest<T>(copies: &[T], position: impl Fn(&T) -> &Position) -> Option<&T>
 /// Notes that no command lies between two that were applied in a row.
 pub fn note_gap(own: &mut Position, after: u64, before: u64) {
     let gap = Gap { after, before };
-    if after > 0 && before.saturating_sub(after) >= GAP_MIN_MS && !own.gaps.contains(&gap) {
+    let is_known = own.gaps.iter().any(|known| known.after <= after && before <= known.before);
+    if after > 0 && before.saturating_sub(after) >= GAP_MIN_MS && !is_known {
+        // The ends of a gap are commands. One that overlaps is of a lost part of the log, and would fork it from itself.
+        own.gaps.retain(|known| known.before <= after || before <= known.after);
         own.gaps.push(gap);
     }
     if own.gaps.len() > GAPS_MAX {
@@ -90,6 +101,7 @@ fn lacks(own: &Position, time: u64) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
+    use agora_proto::repair::EntryId;
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 
@@ -161,6 +173,38 @@ mod tests {
         assert_eq!(latest(&[&recovered, &former], |it| it), Some(&&former));
         recovered.written = 1000;
         assert_eq!(latest(&[&recovered, &former], |it| it), Some(&&recovered));
+    }
+
+    #[test]
+    fn no_gaps_fork_a_position_from_itself() {
+        for seed in 0..200 {
+            let (random, mut own) = (&mut StdRng::seed_from_u64(seed), Position::default());
+            for _ in 0..20 {
+                let after = 100 * random.random_range(1..30);
+                let before = after + 100 * random.random_range(1..10);
+                note_gap(&mut own, after, before);
+                assert!(lacks(&own, after + 1) && lacks(&own, before - 1), "seed {seed}: {own:?}");
+                assert!(!have_forked(&own, &own), "seed {seed}: {own:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_later_era_wins_unless_it_lacks_a_committed_entry() {
+        let at = |(era, index), (of_era, committed), written| {
+            let committed = Some(EntryId { index: committed, era: of_era, leader: 0 });
+            Position { era: Some(era), index, committed, written, time: written, ..Position::default() }
+        };
+        for (earlier, later, winner) in [
+            (at((2, 23), (2, 18), 10), at((3, 19), (3, 19), 10), Some(3)),
+            (at((2, 19), (2, 19), 20), at((3, 20), (2, 18), 10), Some(3)),
+            (at((2, 23), (2, 23), 20), at((3, 19), (2, 18), 10), Some(2)),
+            (at((2, 23), (2, 23), 20), at((3, 20), (3, 20), 30), None),
+            // An empty entry has taken the write's index.
+            (at((2, 19), (2, 19), 20), at((3, 19), (3, 19), 10), Some(2)),
+        ] {
+            assert_eq!(latest(&[&earlier, &later], |it| it).and_then(|it| it.era), winner, "{later:?}");
+        }
     }
 
     #[test]

@@ -236,6 +236,9 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
             replica.clock().trail.clone(),
         );
         let log = LogStore::open(log).map_err(log_failed)?;
+        if let Some(noted) = replica.clock().trail.position().committed {
+            log.recall_commit(noted).map_err(log_failed)?;
+        }
         let scratch = directory.scratch().map_err(|error| state_failed(error.into()))?;
         Ok(Loaded {
             disk: directory.disk().as_u128(),

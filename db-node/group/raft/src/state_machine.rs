@@ -188,6 +188,13 @@ impl StateMachineStore {
             }
             counts.push((commands.len() - before, responder));
         }
+        if let Some(pb::LogId { term, node, index }) = self.progress.applied.map(wire::log_id_to_pb) {
+            self.replica.clock().trail.commit(agora_proto::repair::EntryId {
+                index,
+                era: term,
+                leader: node,
+            });
+        }
         let (replica, position) = (self.replica.clone(), self.progress.encode());
         let responses = match apply_inline(&replica, &commands, &position) {
             Some(responses) => responses?,

@@ -66,7 +66,7 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor_command(system))], replica.position().unwrap_or_default())?;
-        let position = Position { group: 0, ..replica.clock().trail.position() };
+        let position = Position { group: 0, committed: None, ..replica.clock().trail.position() };
         Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1), position })
     }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use agora_identity::copies;
 use agora_machine::Timestamp;
-use agora_proto::repair::{Gap, Position};
+use agora_proto::repair::{EntryId, Gap, Position};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -21,6 +21,8 @@ struct Inner {
     position: Position,
     /// The log time of the state. It is behind the position while the log is replayed.
     applied: u64,
+    /// Enters the position together with the times of its commands.
+    applying: Option<EntryId>,
     /// When the replica was loaded.
     started: Option<Instant>,
     /// The gap in which that seems to lie so far, unless it was known before.
@@ -81,7 +83,8 @@ impl Trail {
             if age_ms.is_some_and(|age_ms| *applied - after > age_ms) {
                 position.gaps.retain(|gap| Some(*gap) != *start_gap);
                 let gap = Gap { after, before: *applied };
-                *start_gap = Some(gap).filter(|gap| !position.gaps.contains(gap));
+                let is_apart = |known: &Gap| known.before <= gap.after || gap.before <= known.after;
+                *start_gap = position.gaps.iter().all(is_apart).then_some(gap);
                 copies::note_gap(position, after, *applied);
             }
             if is_write(command) {
@@ -89,7 +92,15 @@ impl Trail {
             }
             inner.adopt();
         }
+        let entries = inner.position.committed.into_iter().chain(inner.applying.take());
+        inner.position.committed = entries.max_by_key(|entry| entry.index);
         name(&mut inner.position, machine);
+    }
+
+    /// Notes an entry that is about to be applied. A member that forgot this commit in a crash would let a quorum with an
+    /// old copy overwrite the entry, and so the last copy of its writes.
+    pub fn commit(&self, entry: EntryId) {
+        self.0.lock().applying = Some(entry);
     }
 
     /// Notes whose directory this is, once the node is a ready member.
@@ -173,4 +184,14 @@ fn a_position_claims_no_write_that_the_log_has_lost() {
         assert_eq!(position.written, written);
         assert!(copies::contains(&position, &position));
     }
+}
+
+#[test]
+fn a_gap_that_replaces_one_of_a_lost_end_outlasts_later_pauses() {
+    let lost = Gap { after: 1000, before: 9000 };
+    let trail = Trail::new(Some(Position { time: 9000, gaps: vec![lost], ..Position::default() }));
+    let batch = [1000, 900_000, 2_000_000].map(|time| (Timestamp(time), Bytes::new()));
+    trail.follow(&agora_product::ProductDb::default(), &batch, true);
+    assert_eq!(trail.position().gaps[0], Gap { after: 1000, before: 900_000 });
+    assert!(!copies::have_forked(&trail.position(), &trail.position()));
 }

@@ -121,6 +121,7 @@ impl Batch {
 
     pub(crate) fn apply(self, replica: Applying<'_>, applied: &Applied) -> Result<(), ReplicaError> {
         let Some(epoch) = self.epoch else { return Ok(()) };
+        replica.trail().commit(position::entry_id(self.slot, epoch));
         let responses = replica.apply(&self.commands, position::of(self.slot, epoch))?;
         applied.advance(self.slot);
         for (start, responders) in self.responders {

@@ -46,9 +46,7 @@ pub fn recover(
     for entry in entries {
         (slot, time_ms) = (entry.sequence.slot, entry.sequence.time_ms);
         if slot > durable.applied {
-            let commands = entry.bodies.iter().flat_map(|request| &request.commands);
-            let commands: Vec<_> = commands.map(|command| (Timestamp(time_ms), command.clone())).collect();
-            replica.apply(&commands, position::of(slot, entry.sequence.epoch))?;
+            restore::replay(&replica, entry)?;
         }
     }
     let seed = Seed::recovered(replica, slot.max(durable.applied).0, Timestamp(time_ms))?;

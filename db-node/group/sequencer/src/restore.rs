@@ -2,9 +2,13 @@
 
 use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
 use agora_group_replica::machine::MachineKind;
+use agora_group_replica::replica::{Replica, ReplicaError};
+use agora_machine::Timestamp;
+use agora_proto::repair::EntryId;
 use agora_storage::{Log, LogBatch, REMEDIES, StorageError};
 
 use crate::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
+use crate::position;
 use crate::records::{self, BadRecord};
 
 /// How much of the log is read at a time.
@@ -110,6 +114,31 @@ pub(crate) fn read_all(
     };
     durable.check_resizable(members)?;
     Ok(durable)
+}
+
+/// Applies the entries that the replica has seen committed, but lost from its state in a crash. Blocks.
+pub(crate) fn replay_committed(replica: &Replica, durable: &mut Durable) -> Result<(), ReplicaError> {
+    let Some(noted) = replica.clock().trail.position().committed else { return Ok(()) };
+    // The log may end earlier. By the prefix property, any entry of that epoch up to that slot is committed too.
+    let is_committed = |entry: &Entry| {
+        let id = position::entry_id(entry.sequence.slot, entry.sequence.epoch);
+        id.index <= noted.index && noted == EntryId { index: noted.index, ..id }
+    };
+    let Some(last) = durable.entries.iter().rposition(is_committed) else { return Ok(()) };
+    for entry in &durable.entries[..=last] {
+        if entry.sequence.slot > durable.applied {
+            replay(replica, entry)?;
+            (durable.applied, durable.applied_epoch) = (entry.sequence.slot, entry.sequence.epoch);
+        }
+    }
+    // The protocol may purge the log up to the slot that it starts from.
+    replica.sync().map(drop)
+}
+
+pub(crate) fn replay(replica: &Replica, entry: &Entry) -> Result<(), ReplicaError> {
+    let (sequence, commands) = (&entry.sequence, entry.bodies.iter().flat_map(|request| &request.commands));
+    let commands: Vec<_> = commands.map(|command| (Timestamp(sequence.time_ms), command.clone())).collect();
+    replica.apply(&commands, position::of(sequence.slot, sequence.epoch)).map(drop)
 }
 
 /// The member id under which the log lists this disk as a voter.

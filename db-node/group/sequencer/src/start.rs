@@ -103,11 +103,9 @@ pub fn start(
     let log = options.directory.log();
     let sink = Sink::new(options.directory.scratch().map_err(|error| state_failed(error.into()))?);
     let replica = Replica::open(kind, options.directory.state()).map_err(state_failed)?;
-    let position = replica.position();
-    let slot = position::slot(position.as_deref());
     let disk = DiskId(options.directory.disk().as_u128());
-    let applied = position.as_deref().and_then(position::read);
-    let durable = restore::restore(&log, kind, disk, members, applied).map_err(|why| match why {
+    let applied = replica.position().as_deref().and_then(position::read);
+    let mut durable = restore::restore(&log, kind, disk, members, applied).map_err(|why| match why {
         RestoreError::Broken(_) | RestoreError::Missing(_) | RestoreError::StateBehindLog { .. } => {
             replica.note_damage(&why.to_string());
             log_failed(why)
@@ -115,6 +113,8 @@ pub fn start(
         why => log_failed(why),
     })?;
     AnotherPlace::check(&path, restore::member_of_disk(&durable), own_id)?;
+    restore::replay_committed(&replica, &mut durable).map_err(state_failed)?;
+    let slot = position::slot(replica.position().as_deref());
     let notes = Notes::new(
         Lineage::open(&log).map_err(|error| log_failed(error.into()))?,
         replica.clock().trail.clone(),

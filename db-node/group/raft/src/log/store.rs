@@ -24,6 +24,7 @@ use std::time::Duration;
 use agora_group_replica::runtime;
 use agora_group_replica::wal::{DiskHealth, LogDisk, Writer};
 use agora_proto::raft as pb;
+use agora_proto::repair::EntryId;
 use agora_storage::LogBatch;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -112,6 +113,19 @@ impl LogStore {
             purging: Arc::default(),
         };
         Ok(LogStore { inner: Arc::new(inner), message_bytes: READ_BYTES })
+    }
+
+    /// Adopts a commit that the replica has noted, since the WAL learns of one only with its next write. If the log
+    /// ends earlier with an entry of the same leader, that is committed too. Blocks.
+    pub(crate) fn recall_commit(&self, noted: EntryId) -> Result<(), String> {
+        let noted = wire::log_id(pb::LogId { term: noted.era, node: noted.leader, index: noted.index });
+        let Some(index) = self.last().map(|last| last.index.min(noted.index)) else { return Ok(()) };
+        if self.purged() < Some(index) {
+            let own = read_from_disk(&*self.inner.log, index, index + 1, 0)?.pop().map(|entry| entry.log_id);
+            let mut committed = self.inner.committed.write();
+            *committed = own.filter(|own| own.leader_id == noted.leader_id).max(*committed);
+        }
+        Ok(())
     }
 
     pub(super) fn downgrade(&self) -> WeakLogStore {

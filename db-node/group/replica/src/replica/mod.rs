@@ -152,6 +152,10 @@ pub struct Applying<'a> {
 }
 
 impl Applying<'_> {
+    pub fn trail(&self) -> &Trail {
+        &self.replica.core.clock.trail
+    }
+
     /// See [`Replica::apply`].
     pub fn apply(self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
         let Applying { replica: Replica { core, saver, .. }, mut state } = self;
