@@ -99,6 +99,9 @@ fn every_query_stays_within_its_steps() {
         Body::TextSearch(TextSearch { max_price_cents: Some(110), ..text("lamp") }),
         Body::TextSearch(TextSearch { condition: Some(Condition::Used.into()), ..text("") }),
         by_price(text("s t 1 2 3 4")),
+        Body::TextSearch(text("ev od")),
+        by_price(text("ev od")),
+        own("ev od", &[]),
         own("s-49999", &[]),
         own("", &["The red lamp 7", "S-8"]),
     ] {

@@ -46,7 +46,7 @@ fn words_are_found_however_they_are_spelled() {
         ("Søren’s Straße Łódź", "soren|soren's|strasse|lodz"),
         ("Knife, batteries & USB-C box", "knives|battery|boxes|usb c|batteri"),
         ("T-shirt, Wi-Fi, iPhone13 64GB", "tshirts|t shirt|wifi|wi-fi|iphone 13|iphone13|64 gb"),
-        ("木製の机 Ёлка İzmir", "机|елка|izmir"),
+        ("木製の机 Ёлка İzmir", "机|елка|ё|ёл|i|iz|izm|izmir"),
         ("Huile d'olive", "olive|olives|d'olive|d’olive|huile olive|l'huile|oliv"),
         ("Crema dell’olio O'Neill", "olio|neill|oneill|o'neill"),
         ("LM300C", "LM-300C|lm 300c|LM.300/C|LM‑300‑C|LM-300|ＬＭ－３００Ｃ"),
@@ -139,7 +139,7 @@ fn rank(item: &Item, text: &str) -> Option<usize> {
         .rposition(|is| *is)
 }
 
-/// Large enough for every kind of list, an unindexed prefix and an exhausted row budget.
+/// Large enough for every kind of list, and for an exhausted row budget.
 #[test]
 fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
     let (mut shop, mut store, random) = (Shop::default(), Store::default(), &mut StdRng::seed_from_u64(2));

@@ -3,7 +3,7 @@
 use agora_machine::{DenseMap, SortedMap};
 
 use super::bulk::invert;
-use super::marks::{Mark, each_entry, initial};
+use super::marks::{Mark, SHORT_PREFIX_BYTES, each_entry};
 use super::terms::Field;
 use super::words::Word;
 use crate::details::DetailsTable;
@@ -42,14 +42,14 @@ impl Lists {
         forms.iter().filter_map(|form| self.0[field as usize].get(form)).collect()
     }
 
-    pub fn marked(&self, mark: Mark) -> Option<&Posting> {
+    pub fn marked(&self, mark: Mark<'_>) -> Option<&Posting> {
         self.0[Field::Mark as usize].get(&mark.word())
     }
 
     /// Lists that together hold the items with a word that begins with a prefix.
     pub fn completing<'a>(&'a self, prefix: &str) -> Box<dyn Iterator<Item = &'a Posting> + 'a> {
-        if let Some(initial) = initial(prefix).filter(|_| prefix.len() == 1) {
-            return Box::new(self.marked(Mark::Initial(initial)).into_iter());
+        if prefix.len() <= SHORT_PREFIX_BYTES {
+            return Box::new(self.marked(Mark::Prefix(prefix)).into_iter());
         }
         let range = Word::from(prefix)..=prefix.chars().chain([char::MAX]).collect();
         let fields = [Field::Name, Field::Keywords].map(|field| self.0[field as usize].range(range.clone()));

@@ -2,27 +2,32 @@
 
 use std::fmt::Write;
 
+use smallvec::SmallVec;
+
 use super::terms::{Field, each_term};
 use super::words::Word;
 use crate::rows::details::Details;
 use crate::rows::item::{Condition, Item};
 
+/// A prefix this short would expand to far too many words, so it has a list of its own.
+pub const SHORT_PREFIX_BYTES: usize = 2;
+
 #[derive(Clone, Copy)]
-pub enum Mark {
-    /// One of its words begins with this ASCII letter or digit. Such a prefix would expand to far too many words.
-    Initial(char),
+pub enum Mark<'a> {
+    /// One of its words begins with this short prefix.
+    Prefix(&'a str),
     /// The number of words in its title, or else in its name.
     Length(usize),
     Condition(Condition),
     Seller(u64),
 }
 
-impl Mark {
+impl Mark<'_> {
     pub fn word(self) -> Word {
         let mut word = Word::new();
         // Writing to a string cannot fail.
         let _ = match self {
-            Mark::Initial(initial) => word.write_char(initial),
+            Mark::Prefix(prefix) => word.write_char('^').and(word.write_str(prefix)),
             Mark::Length(words) => write!(word, "#{words}"),
             Mark::Condition(condition) => write!(word, "+{condition:?}"),
             Mark::Seller(seller) => write!(word, "@{seller}"),
@@ -31,17 +36,18 @@ impl Mark {
     }
 }
 
-pub fn initial(word: &str) -> Option<char> {
-    word.chars().next().filter(char::is_ascii_alphanumeric)
-}
-
 /// Visits the terms of an item, and its marks.
 pub fn each_entry(item: &Item, details: Option<&Details>, mut visit: impl FnMut(Field, &str)) {
-    let mut initials = Word::new();
+    let mut prefixes = SmallVec::<[Word; 32]>::new();
     let length = each_term(item, details, |field, word| {
-        initials.extend(initial(word).filter(|initial| !initials.contains(*initial)));
+        for prefix in (1..=SHORT_PREFIX_BYTES).filter_map(|end| word.get(..end)) {
+            if prefixes.iter().all(|seen| seen != prefix) {
+                prefixes.push(prefix.into());
+            }
+        }
         visit(field, word);
     });
     let others = [Mark::Length(length), Mark::Condition(item.condition), Mark::Seller(item.seller)];
-    initials.chars().map(Mark::Initial).chain(others).for_each(|mark| visit(Field::Mark, &mark.word()));
+    let marks = prefixes.iter().map(|prefix| Mark::Prefix(prefix)).chain(others);
+    marks.for_each(|mark| visit(Field::Mark, &mark.word()));
 }
