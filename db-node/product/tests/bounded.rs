@@ -9,6 +9,7 @@ use rand::prelude::*;
 
 use crate::common::described::register;
 use crate::common::{Shop, id, shoe};
+use crate::text::found;
 
 const ITEMS: u64 = 50_000;
 /// A page of 100 items, with their details and categories.
@@ -110,12 +111,12 @@ fn every_query_stays_within_its_steps() {
     // This one is not helped by the index, so it takes several pages, and loses nothing between them.
     assert!(steps_of(&shop, by_price(text("even odd"))) > 10 * PAGE);
     assert_eq!(shop.sorted(text("even odd"), Sort::PriceAscending), []);
-    assert_eq!(shop.sorted(text("even 49"), Sort::PriceAscending).len(), {
-        // A tag's digits count as words too.
-        let has_49 =
-            |n: &u64| format!("{n}x{n:x}").split(char::is_alphabetic).any(|run| run.starts_with("49"));
-        (0..ITEMS).step_by(2).filter(has_49).count()
-    });
+    assert!(found(&shop, "even odd", 0).is_empty());
+    // A tag's digits count as words too.
+    let has_49 = |n: &u64| format!("{n}x{n:x}").split(char::is_alphabetic).any(|run| run.starts_with("49"));
+    let matches = (0..ITEMS).step_by(2).filter(has_49).count();
+    assert_eq!(shop.sorted(text("even 49"), Sort::PriceAscending).len(), matches);
+    assert_eq!(found(&shop, "even 49", 0).len(), matches);
 
     let random = &mut StdRng::seed_from_u64(1);
     for _ in 0..100 {

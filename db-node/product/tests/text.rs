@@ -21,7 +21,7 @@ fn rename(number: u64, name: &str) -> command::Body {
 }
 
 /// Item numbers, over all pages.
-fn found(shop: &Shop, text: &str, min_price_cents: u64) -> Vec<u64> {
+pub fn found(shop: &Shop, text: &str, min_price_cents: u64) -> Vec<u64> {
     let (mut numbers, mut after) = (Vec::new(), None);
     loop {
         let search = Some(Search { limit: 97, after, ..Search::default() });
@@ -139,7 +139,7 @@ fn rank(item: &Item, text: &str) -> Option<usize> {
         .rposition(|is| *is)
 }
 
-/// Large enough for every kind of list, and for an exhausted row budget.
+/// Large enough for every kind of list. `bounded` has the prefixes that are tested against the rows.
 #[test]
 fn the_index_agrees_with_a_scan_after_edits_and_a_restart() {
     let (mut shop, mut store, random) = (Shop::default(), Store::default(), &mut StdRng::seed_from_u64(2));

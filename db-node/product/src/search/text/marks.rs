@@ -2,8 +2,6 @@
 
 use std::fmt::Write;
 
-use smallvec::SmallVec;
-
 use super::terms::{Field, each_term};
 use super::words::Word;
 use crate::rows::details::Details;
@@ -38,15 +36,13 @@ impl Mark<'_> {
 
 /// Visits the terms of an item, and its marks.
 pub fn each_entry(item: &Item, details: Option<&Details>, mut visit: impl FnMut(Field, &str)) {
-    let mut prefixes = SmallVec::<[Word; 32]>::new();
+    let mut prefixes = Vec::new();
     let length = each_term(item, details, |field, word| {
-        for prefix in (1..=SHORT_PREFIX_BYTES).filter_map(|end| word.get(..end)) {
-            if prefixes.iter().all(|seen| seen != prefix) {
-                prefixes.push(prefix.into());
-            }
-        }
+        prefixes.extend((1..=SHORT_PREFIX_BYTES).filter_map(|end| word.get(..end)).map(Word::from));
         visit(field, word);
     });
+    prefixes.sort_unstable();
+    prefixes.dedup();
     let others = [Mark::Length(length), Mark::Condition(item.condition), Mark::Seller(item.seller)];
     let marks = prefixes.iter().map(|prefix| Mark::Prefix(prefix)).chain(others);
     marks.for_each(|mark| visit(Field::Mark, &mark.word()));
