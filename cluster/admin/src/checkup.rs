@@ -256,12 +256,18 @@ impl Checked {
             Ok(alarms) => self.alarms = alarms,
             Err(why) => _ = self.error.get_or_insert(format!("can't read its alarms: {why}")),
         }
-        self.inspection = prober.inspect(node.role, &node.address).await.unwrap_or_default();
-        self.warnings
-            .extend(Some(self.inspection.disk_warning.clone()).filter(|warning| !warning.is_empty()));
-        if self.inspection.refuses_new_work {
+        self.note(prober.inspect(node.role, &node.address).await.unwrap_or_default());
+    }
+
+    fn note(&mut self, inspection: Inspection) {
+        self.warnings.extend(Some(inspection.disk_warning.clone()).filter(|warning| !warning.is_empty()));
+        if inspection.refuses_new_work {
             self.error.get_or_insert("refusing new work until a majority has disk space again".into());
         }
+        if inspection.is_indexing {
+            self.error.get_or_insert("refusing searches until its text index is built; wait for that".into());
+        }
+        self.inspection = inspection;
     }
 }
 
@@ -317,6 +323,20 @@ async fn refresh(prober: &Prober, status: &mut ClusterStatus) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::health::{Health, Level};
+
+    #[test]
+    fn a_node_that_builds_its_text_index_is_a_problem_until_it_is_done() {
+        let health = |is_indexing| {
+            let mut checked = Checked::default();
+            checked.note(Inspection { is_indexing, ..Inspection::default() });
+            let checkup = Checkup { processes: [("p".into(), checked)].into(), ..Checkup::default() };
+            let status = ClusterStatus { cluster: "c".into(), data: "d".into(), processes: Vec::new() };
+            Health::evaluate(&status, &checkup)
+        };
+        assert_eq!([health(true).level, health(false).level], [Level::Degraded, Level::Healthy]);
+        assert!(health(true).problems[0].starts_with("p: refusing searches"));
+    }
 
     #[test]
     fn a_missing_identity_counts_once_the_upgrade_is_complete() {

@@ -34,7 +34,7 @@ impl StateMachine for ProductDb {
     const RULES: u32 = 3;
 
     fn system(&self) -> Option<Summary> {
-        Some(self.system.summary(&self.answers))
+        Some(Summary { indexer: self.search.text.indexer(), ..self.system.summary(&self.answers) })
     }
 
     fn shop(&self) -> Option<&Arc<shop::State>> {

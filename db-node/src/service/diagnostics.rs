@@ -64,6 +64,7 @@ impl Diagnostics for DiagnosticsService {
             unreachable,
             disk_warning,
             refuses_new_work,
+            is_indexing: group.system().is_some_and(|system| system.indexer.strong_count() > 0),
             members: describe_members(&list.members, &names),
             members_since: list.since,
             group: list.group,

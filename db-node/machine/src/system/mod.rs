@@ -12,7 +12,7 @@ pub(crate) mod shop;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use agora_proto::common::{Code, Refusal};
 use agora_proto::limits::ANSWER_KEPT;
@@ -87,6 +87,8 @@ pub struct Summary {
     pub dedup_bytes: u64,
     /// Client sessions on record.
     pub client_sessions: u64,
+    /// Alive while a thread builds an index. That ends without a command, so a flag would go stale.
+    pub indexer: Weak<()>,
 }
 
 /// The system tables.
@@ -370,6 +372,7 @@ impl System {
             time: Timestamp(self.time.get(&()).copied().unwrap_or(0)),
             dedup_bytes: 0,
             client_sessions: (self.sessions.rows.len() + self.sessions.user_rows.len()) as u64,
+            indexer: Weak::new(),
         }
     }
 

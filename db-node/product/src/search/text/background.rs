@@ -1,6 +1,7 @@
 //! Builds the text index on a thread, from a copy of the items, while commands go on changing them.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use super::lists::{Change, Lists};
@@ -16,15 +17,22 @@ type Queued = Box<(Change, Item, Option<Details>)>;
 pub struct Building {
     backlog: SyncSender<Queued>,
     thread: JoinHandle<(Lists, Receiver<Queued>)>,
+    /// Alive until the thread ends.
+    pub running: Weak<()>,
 }
 
 impl Building {
     /// `None` if no thread can be started.
     pub fn start(build: impl FnOnce() -> Lists + Send + 'static) -> Option<Building> {
         let (backlog, queued) = sync_channel(BACKLOG_MAX);
-        let run = move || (catch_up(build(), &queued), queued);
+        let token = Arc::new(());
+        let running = Arc::downgrade(&token);
+        let run = move || {
+            let _token = token;
+            (catch_up(build(), &queued), queued)
+        };
         let thread = std::thread::Builder::new().name("text-index".into()).spawn(run).ok()?;
-        Some(Building { backlog, thread })
+        Some(Building { backlog, thread, running })
     }
 
     pub fn is_finished(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The inverted index for text search. A large one takes most of a restart to build, so the node serves meanwhile.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use agora_machine::DenseMap;
 
@@ -56,6 +56,10 @@ impl TextIndex {
     /// Whether [`TextIndex::lists`] would wait.
     pub(crate) fn is_building(&self) -> bool {
         self.state().lists.is_none()
+    }
+
+    pub(crate) fn indexer(&self) -> Weak<()> {
+        self.state().building.as_ref().map(|building| building.running.clone()).unwrap_or_default()
     }
 
     pub fn lists(&self, items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Lists {
@@ -167,6 +171,16 @@ mod tests {
             register(&mut db, 70..70 + later);
             assert!(is_current(&db));
         }
+    }
+
+    #[test]
+    fn a_summary_shows_the_build_until_it_ends_without_any_command() {
+        let (db, hold) = restarted();
+        let summary = db.system().unwrap();
+        assert_eq!(summary.indexer.strong_count(), 1);
+        drop(hold);
+        assert!(is_current(&db));
+        assert_eq!([summary, db.system().unwrap()].map(|summary| summary.indexer.strong_count()), [0, 0]);
     }
 
     #[test]
