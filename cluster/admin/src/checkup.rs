@@ -265,7 +265,7 @@ impl Checked {
             self.error.get_or_insert("refusing new work until a majority has disk space again".into());
         }
         if inspection.is_indexing {
-            self.error.get_or_insert("refusing searches until its text index is built; wait for that".into());
+            self.error.get_or_insert("refusing some searches until its text index is built".into());
         }
         self.inspection = inspection;
     }
@@ -335,7 +335,7 @@ mod tests {
             Health::evaluate(&status, &checkup)
         };
         assert_eq!([health(true).level, health(false).level], [Level::Degraded, Level::Healthy]);
-        assert!(health(true).problems[0].starts_with("p: refusing searches"));
+        assert!(health(true).problems[0].starts_with("p: refusing some searches"));
     }
 
     #[test]

@@ -58,8 +58,10 @@ impl TextIndex {
         self.state().lists.is_none()
     }
 
+    /// Never joins the thread, whose panic must not surface between a batch and its position.
     pub(crate) fn indexer(&self) -> Weak<()> {
-        self.state().building.as_ref().map(|building| building.running.clone()).unwrap_or_default()
+        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        state.building.as_ref().map(|building| building.running.clone()).unwrap_or_default()
     }
 
     pub fn lists(&self, items: &DenseMap<ItemKey, Item>, details: &DetailsTable) -> Lists {
