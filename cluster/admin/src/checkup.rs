@@ -2,6 +2,7 @@
 //! its peers, a new TLS handshake, its alarms, and whether its group is the shop's.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_identity::RECORD_VERSION;
@@ -24,6 +25,7 @@ const UNLISTED: &str = "still a voter, but missing from the cluster file and not
                         put it back into the file, and then start it or run `agora remove-node`";
 const CUT_OFF: &str = "so an old copy or an emptied store may go unnoticed; \
                        check the network, and the addresses in the cluster file on that machine";
+const UNCHECKED: &str = "its public certificate was not checked, because no metrics show it";
 const UNADOPTED: &str = "no shop identity yet; check that the nodes of each store can reach the other stores";
 
 /// The results of the checks.
@@ -94,9 +96,11 @@ impl Checkup {
                 let survey = Survey::of_status(&prober, status).await;
                 (survey.broken_links(&prober).await, survey)
             };
-            let answers = |name: &str| status.processes.iter().any(|it| it.name == name && it.answers());
-            let (all, (broken_links, survey), found) =
-                join3(all, surveyed, Copies::find(config, Some(&prober), answers)).await;
+            // The file may lack a voter, or have its old address.
+            let asked =
+                status.processes.iter().map(|it| (it.role, &*it.name, is_node(it).then_some(&it.address)));
+            let (all, (broken_links, survey), (found, silent)) =
+                join3(all, surveyed, Copies::find(config, Some(&prober), asked.collect())).await;
             copies = found;
             if all.iter().filter_map(|checked| checked.write.as_ref()).any(|write| !write.cached) {
                 refresh(&prober, status).await;
@@ -105,6 +109,7 @@ impl Checkup {
                 if !checked.alarms.is_empty() {
                     process.set_alarms(checked.alarms);
                 }
+                process.set_customer_voters(&checked.inspection.members);
                 survey.correct(process);
                 checked.alarms = process.alarms.clone();
                 if checked.fault.is_some() {
@@ -112,12 +117,17 @@ impl Checkup {
                 }
                 processes.insert(process.name.clone(), checked);
             }
-            let unadopted = unadopted(status).into_iter().map(|name| (name, UNADOPTED.into()));
-            let cut_off = broken_links
-                .into_iter()
-                .map(|(name, store)| (name, format!("can't reach the {store}, {CUT_OFF}")));
-            for (name, warning) in unadopted.chain(cut_off) {
-                processes.entry(name).or_default().warnings.push(warning);
+            for name in unadopted(status) {
+                processes.entry(name).or_default().warnings.push(UNADOPTED.into());
+            }
+            for (name, stores) in broken_links {
+                let checked = processes.entry(name).or_default();
+                for store in checked.read("links to the other stores", stores) {
+                    checked.warnings.push(format!("can't reach the {store}, {CUT_OFF}"));
+                }
+            }
+            for (name, why) in silent {
+                processes.entry(name).or_default().read::<()>("copies", Err(why));
             }
             for name in
                 Role::GROUPS.into_iter().flat_map(|role| voters_without_address(status, &survey, role))
@@ -224,10 +234,16 @@ impl Checked {
             }
             _ => {}
         }
-        match public_certificate(prober, config, process).await {
-            Some(Validity::Invalid(why)) => self.error = Some(why),
-            Some(Validity::Expiring(when)) => self.warnings.push(when),
-            _ => {}
+        let public =
+            config.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public);
+        if let Some((files, _)) = public {
+            match public_certificate(prober, config, process, &files.cert).await {
+                Some(Validity::Invalid(why)) => self.error = Some(why),
+                Some(Validity::Expiring(when)) => self.warnings.push(when),
+                // Only a warning, since a sound frontend of release 407d57e gives the admin no metrics.
+                None if process.ready => self.warnings.push(UNCHECKED.into()),
+                _ => {}
+            }
         }
         // Only a local process is known to read the files on this machine.
         let files = process.pid.map(|_| tls::on_disk(config, &process.name));
@@ -252,14 +268,8 @@ impl Checked {
             let finding = if write.progressed { &mut self.error } else { &mut self.fault };
             *finding = Some(format!("a test write failed: {}", write.error));
         }
-        match prober.alarms(node.role, &node.address).await {
-            Ok(alarms) => self.alarms = alarms,
-            Err(why) => _ = self.error.get_or_insert(format!("can't read its alarms: {why}")),
-        }
-        self.note(prober.inspect(node.role, &node.address).await.unwrap_or_default());
-    }
-
-    fn note(&mut self, inspection: Inspection) {
+        self.alarms = self.read("alarms", prober.alarms(node.role, &node.address).await);
+        let inspection = self.read("diagnostics", prober.inspect(node.role, &node.address).await);
         self.warnings.extend(Some(inspection.disk_warning.clone()).filter(|warning| !warning.is_empty()));
         if inspection.refuses_new_work {
             self.error.get_or_insert("refusing new work until a majority has disk space again".into());
@@ -268,6 +278,14 @@ impl Checked {
             self.error.get_or_insert("refusing some searches until its text index is built".into());
         }
         self.inspection = inspection;
+    }
+
+    /// A check without an answer has not passed. A fault that is known already explains the silence.
+    fn read<T: Default>(&mut self, what: &str, answer: Result<T, String>) -> T {
+        if let (Err(why), None) = (&answer, &self.fault) {
+            self.error.get_or_insert(format!("can't read its {what}: {why}"));
+        }
+        answer.unwrap_or_default()
     }
 }
 
@@ -300,11 +318,10 @@ async fn public_certificate(
     prober: &Prober,
     config: &ClusterConfig,
     process: &ProcessStatus,
+    file: &Path,
 ) -> Option<Validity> {
-    let (files, _) =
-        config.certificates(&process.name).into_iter().find(|(_, usage)| *usage == Usage::Public)?;
     // The directory may differ on its machine.
-    let label = format!("{}\"}} ", files.cert.file_name()?.to_str()?);
+    let label = format!("{}\"}} ", file.file_name()?.to_str()?);
     let metrics = prober.metrics(config, &process.name).await?;
     let expiries =
         metrics.lines().filter(|line| line.starts_with("agora_certificate_expiry_timestamp_seconds"));
@@ -321,30 +338,4 @@ async fn refresh(prober: &Prober, status: &mut ClusterStatus) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::health::{Health, Level};
-
-    #[test]
-    fn a_node_that_builds_its_text_index_is_a_problem_until_it_is_done() {
-        let health = |is_indexing| {
-            let mut checked = Checked::default();
-            checked.note(Inspection { is_indexing, ..Inspection::default() });
-            let checkup = Checkup { processes: [("p".into(), checked)].into(), ..Checkup::default() };
-            let status = ClusterStatus { cluster: "c".into(), data: "d".into(), processes: Vec::new() };
-            Health::evaluate(&status, &checkup)
-        };
-        assert_eq!([health(true).level, health(false).level], [Level::Degraded, Level::Healthy]);
-        assert!(health(true).problems[0].starts_with("p: refusing some searches"));
-    }
-
-    #[test]
-    fn a_missing_identity_counts_once_the_upgrade_is_complete() {
-        let found = |version, shop: Option<&str>| {
-            let mut node = ProcessStatus::new("p", Role::Product, ([127, 0, 0, 1], 1).into());
-            (node.ready, node.cluster_version, node.shop) = (true, Some(version), shop.map(Into::into));
-            unadopted(&ClusterStatus { cluster: "c".into(), data: "d".into(), processes: vec![node] }).len()
-        };
-        assert_eq!([found(8, None), found(9, None), found(9, Some("1"))], [0, 1, 0]);
-    }
-}
+mod tests;

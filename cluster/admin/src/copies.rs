@@ -1,6 +1,7 @@
 //! Finds the copies of a store's data, and derives the one next step for a store whose disks have failed.
 
 use agora_identity::copies::{have_forked, latest, supersedes};
+use agora_net::HostPort;
 use agora_proto::alarm::Kind;
 use agora_proto::repair::{DataCopy, Position};
 use agora_runtime::{ClusterConfig, Role};
@@ -27,35 +28,35 @@ pub struct Copy {
 pub struct Copies(pub Vec<Copy>);
 
 impl Copies {
-    /// Looks at all three stores, and asks the members for which `asks` is true.
+    /// Looks for the data of the stores' members among `processes`, and asks those that come with an address. Also
+    /// returns those that gave no answer, each with the reason.
     pub async fn find(
         config: &ClusterConfig,
         prober: Option<&Prober>,
-        asks: impl Fn(&str) -> bool,
-    ) -> Copies {
-        let members = config.processes().filter(|(role, ..)| role.is_group());
-        let found = members.map(async |(role, name, address)| {
-            let directory = config.data_of(name);
-            let local = tokio::task::spawn_blocking(move || agora_storage::copies_of(&directory));
-            let reported = match prober.filter(|_| asks(name)) {
-                Some(prober) => prober.copies(role, address).await,
-                None => Vec::new(),
-            };
-            // A disk that hangs must not hang the diagnosis.
-            let local =
-                tokio::time::timeout(crate::prober::PROBE_TIMEOUT, local).await.ok().and_then(Result::ok);
-            let all = reported
-                .into_iter()
-                .map(|it| (true, it))
-                .chain(local.into_iter().flatten().map(|it| (false, it)));
-            Vec::from_iter(all.map(|(is_reported, data)| Copy {
-                role,
-                member: name.into(),
-                is_reported,
-                data,
-            }))
-        });
-        Copies(join_all(found).await.concat())
+        processes: Vec<(Role, &str, Option<&HostPort>)>,
+    ) -> (Copies, Vec<(String, String)>) {
+        let found =
+            processes.into_iter().filter(|(role, ..)| role.is_group()).map(async |(role, name, address)| {
+                let directory = config.data_of(name);
+                let local = tokio::task::spawn_blocking(move || agora_storage::copies_of(&directory));
+                let reported = match prober.zip(address) {
+                    Some((prober, address)) => prober.copies(role, address).await,
+                    None => Ok(Vec::new()),
+                };
+                let silent = reported.as_ref().err().map(|why| (name.to_owned(), why.clone()));
+                // A disk that hangs must not hang the diagnosis.
+                let local =
+                    tokio::time::timeout(crate::prober::PROBE_TIMEOUT, local).await.ok().and_then(Result::ok);
+                let all = reported
+                    .into_iter()
+                    .flatten()
+                    .map(|it| (true, it))
+                    .chain(local.into_iter().flatten().map(|it| (false, it)));
+                let copy = |(is_reported, data)| Copy { role, member: name.into(), is_reported, data };
+                (Vec::from_iter(all.map(copy)), silent)
+            });
+        let (copies, silent): (Vec<_>, Vec<_>) = join_all(found).await.into_iter().unzip();
+        (Copies(copies.concat()), silent.into_iter().flatten().collect())
     }
 
     /// The shop that most members of the other stores belong to. Members that run count for more than local directories, which

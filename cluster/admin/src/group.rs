@@ -108,9 +108,7 @@ impl Group<'_> {
         let links = self.prober.inspect(self.role, &source.address).await;
         let is_linked = |name: &String| {
             source.voters.as_ref().is_none_or(|voters| voters.contains(name))
-                && links
-                    .as_ref()
-                    .is_some_and(|links| links.unreachable.iter().all(|link| link.member != *name))
+                && links.as_ref().is_ok_and(|links| links.unreachable.iter().all(|link| link.member != *name))
         };
         nodes.iter().filter(|node| node.ready || (is_impaired(node) && is_linked(&node.name))).count()
     }

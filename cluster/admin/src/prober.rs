@@ -23,6 +23,7 @@ use agora_proto::database::status_reply::Group;
 use agora_proto::database::{
     ChangeSeatReply, ChangeSeatRequest, MovedMember, RaftMember, StatusReply, StatusRequest,
 };
+use agora_proto::repair::DataCopy;
 use agora_proto::shop::shop_client::ShopClient;
 use agora_proto::shop::{DescribeRequest, Description, Standing};
 use agora_proto::trace::MetricsRequest;
@@ -33,7 +34,7 @@ use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tonic::Code;
 
-use crate::status::{Alarm, ProcessStatus, voter_names};
+use crate::status::{Alarm, ProcessStatus};
 
 /// Enough for a process on a busy machine, and longer than the 2 s that a frontend's `/readyz` waits for the databases.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -49,8 +50,6 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_PART_BYTES_MAX: usize = 32 << 20;
 /// A refused connection, which is normal while a process starts or restarts.
 const NOT_LISTENING: &str = "not listening yet";
-/// Before this cluster version, the customer group's members are those of the cluster file.
-const RESIZABLE_SINCE: u32 = 7;
 
 /// Why a probe brought no answer.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -195,11 +194,15 @@ impl Prober {
         }
     }
 
-    /// The other stores that a node can't reach now. `None` if it does not say.
-    pub(crate) async fn unreachable_from(&self, role: Role, address: &HostPort) -> Option<Vec<Store>> {
-        let (mut client, request) = (self.shop(role, address).ok()?, DescribeRequest { check_links: true });
-        let described = call(CHECK_TIMEOUT, client.describe(request)).await.ok()?.ok()?;
-        Some(described.unreachable.iter().filter_map(Store::from_wire).collect())
+    /// The other stores that a node can't reach now.
+    pub(crate) async fn unreachable_from(
+        &self,
+        role: Role,
+        address: &HostPort,
+    ) -> Result<Vec<Store>, String> {
+        let (mut client, request) = (self.shop(role, address)?, DescribeRequest { check_links: true });
+        let described = answer(CHECK_TIMEOUT, client.describe(request)).await?;
+        Ok(described.unreachable.iter().filter_map(Store::from_wire).collect())
     }
 
     fn shop(&self, role: Role, address: &HostPort) -> Result<ShopClient<Channel>, ProbeError> {
@@ -211,17 +214,20 @@ impl Prober {
     pub async fn alarms(&self, role: Role, address: &HostPort) -> Result<Vec<Alarm>, String> {
         let mut client =
             AlarmsClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
-        match call(PROBE_TIMEOUT, client.list(ListRequest::default())).await? {
-            Ok(reply) => Ok(Alarm::shown(reply.alarms)),
-            Err(status) => Err(describe(&status)),
-        }
+        Ok(Alarm::shown(answer(PROBE_TIMEOUT, client.list(ListRequest::default())).await?.alarms))
     }
 
-    /// The copies that a node reports. None if it does not answer.
-    pub(crate) async fn copies(&self, role: Role, address: &HostPort) -> Vec<agora_proto::repair::DataCopy> {
-        let Ok(channel) = self.channel(role, address) else { return Vec::new() };
-        let reply = call(PROBE_TIMEOUT, AlarmsClient::new(channel).copies(ListRequest::default())).await;
-        reply.ok().and_then(Result::ok).unwrap_or_default().copies
+    /// The copies that a node reports.
+    pub(crate) async fn copies(&self, role: Role, address: &HostPort) -> Result<Vec<DataCopy>, String> {
+        let mut client = AlarmsClient::new(self.channel(role, address)?);
+        match call(PROBE_TIMEOUT, client.copies(ListRequest::default())).await? {
+            // Release 407d57e lacks the call, and `health` must pass between the steps of its upgrade.
+            // With TLS, its nodes deny a call that they do not know.
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+                Ok(Vec::new())
+            }
+            reply => reply.map(|reply| reply.copies).map_err(|status| describe(&status)),
+        }
     }
 
     /// A node's alarms as it sends them, with the progress of a snapshot and its recent repairs.
@@ -299,9 +305,10 @@ impl Prober {
         if !(role == Role::Financial && self.lists_lone_ledger && is_alone) {
             status.set_replication(reply);
         }
-        if role == Role::Customer && status.cluster_version >= Some(RESIZABLE_SINCE) {
-            let members = self.inspect(role, &address).await.map(|found| found.members).unwrap_or_default();
-            status.voters = Some(voter_names(&members)).filter(|voters| !voters.is_empty());
+        if role == Role::Customer
+            && let Ok(found) = self.inspect(role, &address).await
+        {
+            status.set_customer_voters(&found.members);
         }
         if !status.ready {
             status.set_alarms(self.alarms(role, &address).await.unwrap_or_default());
@@ -346,9 +353,9 @@ impl Prober {
         }
     }
 
-    /// A node's latest epochs or terms, and its broken links. `None` if it is silent.
-    pub async fn inspect(&self, role: Role, address: &HostPort) -> Option<Inspection> {
-        inspect(self.channel(role, address).ok()?, PROBE_TIMEOUT).await
+    /// A node's latest epochs or terms, and its broken links.
+    pub async fn inspect(&self, role: Role, address: &HostPort) -> Result<Inspection, String> {
+        inspect(self.channel(role, address)?, PROBE_TIMEOUT).await
     }
 
     /// Up to `count` entries of a node's own log from this index on, or else its last ones.
@@ -360,8 +367,7 @@ impl Prober {
     ) -> Result<Vec<LogEntry>, String> {
         let mut client =
             AdminClient::new(self.channel(role, address)?).max_decoding_message_size(LOG_PART_BYTES_MAX);
-        let part = call(PROBE_TIMEOUT, client.read_log(ReadLogRequest { from, count })).await?;
-        part.map(|part| part.entries).map_err(|status| describe(&status))
+        Ok(answer(PROBE_TIMEOUT, client.read_log(ReadLogRequest { from, count })).await?.entries)
     }
 
     /// Has a node replicate a no-op.
@@ -372,9 +378,7 @@ impl Prober {
     ) -> Result<ProbeWriteReply, String> {
         let mut client =
             DiagnosticsClient::new(self.channel(role, address)?).max_decoding_message_size(STATUS_BYTES_MAX);
-        call(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {}))
-            .await?
-            .map_err(|status| describe(&status))
+        answer(CHECK_TIMEOUT, client.probe_write(ProbeWriteRequest {})).await
     }
 
     /// What to check, if a process gave no status because either side refuses the other's proof. It calls again, since a
@@ -509,13 +513,21 @@ pub async fn reported_members(channel: Channel, timeout: Duration) -> Option<Vec
     let mut client = DatabaseClient::new(channel.clone()).max_decoding_message_size(STATUS_BYTES_MAX);
     match call(timeout, client.status(StatusRequest::default())).await.ok()?.ok()?.group? {
         Group::Raft(raft) => Some(raft.members),
-        Group::Broadcast(_) => Some(inspect(channel, timeout).await?.members),
+        Group::Broadcast(_) => Some(inspect(channel, timeout).await.ok()?.members),
     }
 }
 
-async fn inspect(channel: Channel, timeout: Duration) -> Option<Inspection> {
+async fn inspect(channel: Channel, timeout: Duration) -> Result<Inspection, String> {
     let mut client = DiagnosticsClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX);
-    call(timeout, client.inspect(InspectRequest {})).await.ok()?.ok()
+    answer(timeout, client.inspect(InspectRequest {})).await
+}
+
+/// Like [`call`], for a caller that only reports why it failed.
+async fn answer<T>(
+    timeout: Duration,
+    reply: impl Future<Output = tonic::Result<tonic::Response<T>>>,
+) -> Result<T, String> {
+    call(timeout, reply).await?.map_err(|status| describe(&status))
 }
 
 /// Awaits a gRPC call. The outer error says that it timed out.

@@ -333,6 +333,17 @@ impl ProcessStatus {
         self.ready || self.applied.is_some() || self.syncs.is_some()
     }
 
+    /// A Raft node names its voters in its status, but a customer node only when it is inspected.
+    pub(crate) fn set_customer_voters(&mut self, members: &[RaftMember]) {
+        // Before this cluster version, the group's members are those of the cluster file.
+        const RESIZABLE_SINCE: u32 = 7;
+        let voters = voter_names(members);
+        if self.role == Role::Customer && self.cluster_version >= Some(RESIZABLE_SINCE) && !voters.is_empty()
+        {
+            self.voters = Some(voters);
+        }
+    }
+
     pub(crate) fn set_alarms(&mut self, alarms: Vec<Alarm>) {
         self.alarms = alarms;
         self.stray = self.has(Kind::Foreign);
@@ -398,7 +409,7 @@ pub(crate) fn name_of(member: &RaftMember) -> String {
     if member.name.is_empty() { format!("member id {}", member.seat) } else { member.name.clone() }
 }
 
-pub(crate) fn voter_names(members: &[RaftMember]) -> Vec<String> {
+fn voter_names(members: &[RaftMember]) -> Vec<String> {
     members.iter().filter(|member| member.votes).map(name_of).collect()
 }
 

@@ -134,18 +134,18 @@ impl Survey {
         node.refusal().filter(|_| is_stray)
     }
 
-    /// The serving nodes that can't reach a store which answers the operator.
-    pub(crate) async fn broken_links(&self, prober: &Prober) -> Vec<(String, Store)> {
+    /// For each serving node, the stores that it can't reach although they answer the operator.
+    pub(crate) async fn broken_links(&self, prober: &Prober) -> Vec<(String, Result<Vec<Store>, String>)> {
         let answers = |store: &Store| {
             self.nodes.iter().any(|it| store_of(it.role) == *store && it.description().is_some())
         };
         let serving =
             self.nodes.iter().filter(|node| node.verdict == Verdict::Ours && node.description().is_some());
         let checks = serving.map(async |Node { role, endpoint, .. }| {
-            let stores = prober.unreachable_from(*role, &endpoint.address).await.unwrap_or_default();
-            stores.into_iter().filter(answers).map(|store| (endpoint.name.clone(), store))
+            let stores = prober.unreachable_from(*role, &endpoint.address).await;
+            (endpoint.name.clone(), stores.map(|stores| stores.into_iter().filter(answers).collect()))
         });
-        join_all(checks).await.into_iter().flatten().collect()
+        join_all(checks).await
     }
 
     pub(crate) fn silent_because(&self, name: &str) -> Option<String> {

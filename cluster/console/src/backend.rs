@@ -77,7 +77,7 @@ impl Observer for Probing {
     }
 
     async fn members(&self, target: &Target) -> Option<(u64, Vec<RaftMember>)> {
-        let found = self.prober.inspect(target.role, &target.address).await?;
+        let found = self.prober.inspect(target.role, &target.address).await.ok()?;
         Some((found.members_since, found.members))
     }
 

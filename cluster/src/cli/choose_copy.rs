@@ -35,7 +35,8 @@ impl Reach {
         scratch: &Path,
     ) -> anyhow::Result<Reach> {
         let prober = Prober::for_cluster(&ClusterConfig { data: home.into(), ..file.clone() }).ok();
-        let copies = Copies::find(file, prober.as_ref(), |_| true).await;
+        let processes = file.processes().map(|(role, name, address)| (role, name, Some(address))).collect();
+        let (copies, _) = Copies::find(file, prober.as_ref(), processes).await;
         let mut here = copies.0.iter().filter(|copy| !copy.is_reported);
         here.try_for_each(|copy| agora_db_node::ensure_outside(copy.data.path.as_ref(), scratch))?;
         let (shop, all) = (copies.shop_for(role), copies.0.into_iter().filter(|copy| copy.role == role));

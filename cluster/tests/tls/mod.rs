@@ -408,6 +408,8 @@ async fn a_cluster_is_operated_by_name_over_tls_without_a_launcher() {
     until("a stale file learns the name from the peers", || {
         site.run("status --json --config small.toml.old").contains(&moved)
     });
+    let (_, stale) = run_in(site.home.path(), "health --config small.toml.old");
+    assert!(!stale.contains("can't read its"), "{stale}");
 
     // From here on, each quorum needs the new member.
     servers.retain(|name, _| !["customer-1", "product-2"].contains(name));
@@ -508,7 +510,7 @@ fn health_reports_an_expired_public_certificate_from_any_machine() {
     let until_health = |code, words: &str| {
         until(words, || {
             let health = run_in(site.home.path(), "health --config small.toml");
-            health.0 == code && health.1.contains(words)
+            health.0 == code && health.1.contains(words) && !health.1.contains("not checked")
         });
     };
     until_health(1, "public certificate expired");
