@@ -1,9 +1,13 @@
 //! Invalid requests get a specific error and change nothing.
 
+use agora_runtime::FreePorts;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::api::{Api, User, card, category, lamp, unique};
-use crate::cluster::shared;
+use crate::cluster::{Cluster, Shape, shared};
+use crate::wait::eventually;
 
 #[tokio::test]
 async fn each_wrong_field_of_an_account_is_named() {
@@ -231,6 +235,51 @@ async fn a_body_that_is_not_a_json_object_is_malformed() {
         let call = seller.api.call("POST", "/items").header("Content-Type", "application/json").body(body);
         call.send().await.problem(400, "malformed_request");
     }
+}
+
+/// A sign-up that nearly fills a request, and whose username is JSON in a string, in JSON in a string, and so on.
+///
+/// serde_json parses a string under its private key as JSON. Before 1.0.157, each such string got a new limit on
+/// nesting, so that together they overflowed the stack (RUSTSEC-2026-0650).
+fn sign_up_with_nested_strings() -> String {
+    // One layer stays just within the limit of 128.
+    let (open, close) = ("[".repeat(125), "]".repeat(125));
+    let wrap = |inner: &String| {
+        // The short escapes would double the backslashes with each layer, and too few layers would fit.
+        let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+        Some(format!(r#"{{"$serde_json::private::RawValue":"{open}{escaped}{close}"}}"#))
+    };
+    let layers = std::iter::successors(Some("0".to_owned()), wrap);
+    let username = layers.take_while(|text| text.len() < 65_000).last().unwrap();
+    format!(r#"{{"username":{username},"password":"p","display_name":"d"}}"#)
+}
+
+#[tokio::test]
+async fn json_nested_in_strings_is_refused_over_rest_and_tcp() {
+    // The shared cluster has no TCP API, and an aborted frontend would fail the other tests too.
+    let cluster = Cluster::start(Shape { frontends: 1, ..Shape::SMALL });
+    let (mut file, mut ports) = (cluster.file.clone(), FreePorts::claim(1).unwrap());
+    let address = ports.next().unwrap();
+    file.buyer[0].tcp = Some(address.into());
+    cluster.kill("buyer-1");
+    cluster.rewrite(&file);
+    cluster.run("buyer-1");
+    cluster.wait_for(&format!("{}/readyz", cluster.buyers[0]));
+
+    let (api, body) = (Api::new(&cluster.buyers[0]), sign_up_with_nested_strings());
+    let frame = format!(r#"{{"api":"CreateAccount","payload":{body}}}"#);
+    let call = api.call("POST", "/buyers").header("Content-Type", "application/json").body(body);
+    call.send().await.at_fault("username");
+
+    let mut stream = eventually("the TCP API listens", async || TcpStream::connect(address).await.ok()).await;
+    stream.write_u32(u32::try_from(frame.len()).unwrap()).await.unwrap();
+    stream.write_all(frame.as_bytes()).await.unwrap();
+    let length = stream.read_u32().await.unwrap();
+    let mut reply = vec![0_u8; usize::try_from(length).unwrap()];
+    stream.read_exact(&mut reply).await.unwrap();
+    let reply: Value = serde_json::from_slice(&reply).unwrap();
+    assert_eq!(reply["code"], "invalid_field", "{reply}");
+    assert_eq!(reply["data"]["field"], "payload", "{reply}");
 }
 
 #[tokio::test]
