@@ -28,6 +28,12 @@
 //! a saved cart's version, and correct a tracking note. noor's password was reset. Between the rounds, a node repaired
 //! itself after a flipped bit: customer-2 with the WAL in files, and product-2 with the one in sled.
 //!
+//! Those of 0cb04b2 were made in the same four steps, by its release build, in a shop whose currency is EUR. Their rounds
+//! also buy with quotes, have a stale one refused, and take back a vote by a cancellation. In each round, the operator
+//! disables a further seller, whose item stays off sale, and refunds that seller's line. noor was disabled and enabled again.
+//! - The same nodes repaired themselves, and still have their old data in `repairs/`, with its flipped bit.
+//! - Every node has a `position`, and so has that old data. `shop.jsonl` also has the ids of the three groups.
+//!
 //! They were packed with `tar --sparse`, because each history store preallocates 64 MiB. The recorded keys, events
 //! and JWT keys do not expire as the archives age, because downtime counts for at most 15 minutes. The nodes of
 //! d048094 start with a scrub once theirs is overdue.
@@ -40,6 +46,7 @@ use agora_clients::model::{DetailedSale, EventKind, EventStart, Page};
 use agora_clients::{BuyerClient, SellerClient};
 use agora_launcher::StartOptions;
 use agora_machine::CLUSTER_VERSION;
+use agora_proto::Currency;
 use agora_runtime::{ClusterConfig, LogStore};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -56,6 +63,7 @@ struct Release {
     commit: &'static str,
     has_replicated_ledger: bool,
     has_identity_and_events: bool,
+    currency: &'static str,
     /// The tables that it could export.
     tables: &'static [&'static str],
 }
@@ -64,17 +72,20 @@ const RELEASE_97B8A18: Release = Release {
     commit: "97b8a18",
     has_replicated_ledger: false,
     has_identity_and_events: false,
+    currency: "USD",
     tables: &["accounts", "items", "purchases", "charges"],
 };
 const RELEASE_DCEEEBC: Release = Release {
     commit: "dceeebc",
     has_replicated_ledger: true,
     has_identity_and_events: false,
+    currency: "USD",
     tables: &["accounts", "items", "purchases", "charges", "refunds"],
 };
 const RELEASE_D048094: Release =
     Release { commit: "d048094", has_identity_and_events: true, ..RELEASE_DCEEEBC };
 const RELEASE_407D57E: Release = Release { commit: "407d57e", ..RELEASE_D048094 };
+const RELEASE_0CB04B2: Release = Release { commit: "0cb04b2", currency: "EUR", ..RELEASE_407D57E };
 
 /// What the cluster starts from.
 #[derive(Clone, Copy)]
@@ -99,6 +110,7 @@ impl Release {
         if self.has_replicated_ledger {
             options.replicate_ledger();
         }
+        options.config.shop.currency = Currency::from_code(self.currency).unwrap();
         options.config
     }
 }
@@ -282,6 +294,44 @@ fn the_repair_of_a_node_of_407d57e_is_on_record() {
     for (log, name) in [("files", "customer-2"), ("sled", "product-2")] {
         let fixture = RELEASE_407D57E.unpack(log);
         assert_eq!(agora_storage::Repair::all(&fixture.path().join("data").join(name)).unwrap().len(), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_directories_of_0cb04b2_open_whole_as_the_same_shop() {
+    directories_open_whole(&RELEASE_0CB04B2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_0cb04b2_restores_whole_as_a_new_shop() {
+    backup_restores_whole(&RELEASE_0CB04B2).await;
+}
+
+/// A directory also opens if its position can't be read, so a start would not show that the positions were lost.
+#[test]
+fn positions_of_0cb04b2_name_their_shop_group_and_member() {
+    let groups = [
+        ("customer", ["customer-1", "customer-2", "customer-3"]),
+        ("product", ["product-1", "product-2", "product-3"]),
+        ("financial", ["financial", "financial-2", "financial-3"]),
+    ];
+    let id = |hex: &Value| u64::from_str_radix(hex.as_str().unwrap(), 16).unwrap();
+    for (log, repaired) in [("files", "customer-2"), ("sled", "product-2")] {
+        let fixture = RELEASE_0CB04B2.unpack(log);
+        let shop = recorded(fixture.path(), "shop").remove(0);
+        for (group, names) in groups {
+            for (member, name) in (0_u64..).zip(names) {
+                let directory = fixture.path().join("data").join(name);
+                let repairs = agora_storage::Repair::all(&directory).unwrap();
+                assert_eq!(repairs.len(), usize::from(name == repaired), "{log}: {name}");
+                for copy in repairs.into_iter().map(|repair| repair.path).chain([directory]) {
+                    let position = agora_storage::position_of(&copy);
+                    let found = position.map(|it| (it.shop, it.group, it.member));
+                    let expected = (id(&shop["id"]), id(&shop["groups"][group]), Some(member));
+                    assert_eq!(found, Some(expected), "{log}: {}", copy.display());
+                }
+            }
+        }
     }
 }
 
