@@ -1,6 +1,6 @@
 //! Compiles the `.proto` files with protox, a protobuf compiler in Rust, so that no `protoc` is needed.
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "common",
     "customer",
     "product",
@@ -15,6 +15,7 @@ const FILES: [&str; 16] = [
     "alarm",
     "shop",
     "news",
+    "lineage",
     "repair",
     "trace",
 ];

@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use agora_customer::CustomerDb;
-use agora_group::Seed;
+use agora_group::{RecoveryError, Seed};
 use agora_ledger::Posting;
 use agora_product::ProductDb;
 use agora_proto::repair::Position;
@@ -109,7 +109,8 @@ pub async fn recover(
     let filled = fill(kind, survivor, &staging).await;
     let filled = filled
         .with_context(|| format!("can't recover the {} database from {}", kind.name(), survivor.display()));
-    let recovered = filled.and_then(|Position { index: upto, .. }| {
+    let recovered = filled.and_then(|position| {
+        let upto = agora_lineage::Position::from(&position).last_index();
         for (name, path) in &directories {
             fs::rename(staging.data_of(name), path)?;
         }
@@ -156,9 +157,10 @@ async fn fill(kind: Kind, source: &Path, staging: &ClusterConfig) -> anyhow::Res
     let [source_name, copy_name] = [&from, &to].map(|path| path.display().to_string());
     tokio::task::spawn_blocking(move || copy_data(&from, &to)).await??;
     // Name the source in errors, since the copy is about to be deleted.
-    replay(kind, staging)
-        .await
-        .map_err(|error| anyhow!(format!("{error:#}").replace(&copy_name, &source_name)))
+    replay(kind, staging).await.map_err(|error| match error.downcast_ref() {
+        Some(RecoveryError::Nothing(_)) => RecoveryError::Nothing(source.into()).into(),
+        _ => anyhow!(format!("{error:#}").replace(&copy_name, &source_name)),
+    })
 }
 
 async fn replay(kind: Kind, staging: &ClusterConfig) -> anyhow::Result<Position> {

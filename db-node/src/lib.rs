@@ -42,6 +42,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 
+pub use agora_group::RecoveryError;
 use args::Args;
 pub use bootstrap::{UNFINISHED, ensure_outside, examine, recover};
 pub use new_shop::NewShop;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agora_machine::REPAIRS;
+use agora_machine::{BRANCHES, CLUSTER_VERSION, REPAIRS};
 use agora_proto::alarm::Kind;
 use agora_proto::repair::Request;
 use agora_proto::repair::repairs_client::RepairsClient;
@@ -31,7 +31,7 @@ impl Members {
         let all = Vec::from_iter(0..self.names.len());
         self.start(&all);
         self.until_ready(&all).await;
-        let version = self.nodes.file.log.max_cluster_version.unwrap_or(REPAIRS);
+        let version = self.nodes.file.log.max_cluster_version.unwrap_or(CLUSTER_VERSION);
         for name in &self.names {
             let system = async || self.nodes.status(name, false).await?.system;
             until("the version rises", async || {
@@ -457,6 +457,46 @@ async fn old_data_goes_after_a_day_if_the_new_is_known_to_contain_it() {
         until("it is deleted", async || !contained.exists()).await;
         assert!(unknown.join("log").exists() && recent.has_old_data());
         assert_eq!(repairing(&group), before, "a restart is no repair");
+    }))
+    .await;
+}
+
+/// A laptop that sleeps moves the clocks, but not the log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_jump_of_the_clocks_keeps_no_old_data_but_a_crash_before_the_corruption_does() {
+    if !agora_sabotage::ARMED {
+        return crate::skip::skip("setting clocks needs the feature `sabotage`");
+    }
+    let mut group = Members::opened(Role::Product, 3).await;
+    let all = group.nodes.members();
+    all.iter()
+        .filter(|(role, _)| *role != group.role)
+        .for_each(|(role, name)| group.nodes.start(*role, name));
+    group.corrupt(0);
+    group.until_repaired(0, 1).await;
+    let crashed = group.repairs(0).remove(0);
+    group.write(1).await;
+    group.nodes.signal(&group.names[0], "-TERM");
+    group.nodes.ended(&group.names[0]);
+    flip_bit(&group.data(0).join("identity"), 60);
+    group.start(&[0]);
+    group.until_repaired(0, 2).await;
+    let stopped = group.repairs(0).into_iter().find(|repair| *repair != crashed).unwrap();
+
+    all.iter().for_each(|(_, name)| group.nodes.inject_faults(name, "clock_ms=90000000"));
+    until("the data of the node that had stopped is deleted", async || !stopped.has_old_data()).await;
+    assert!(crashed.has_old_data());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_repairs_itself_before_its_group_records_branches() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::new(role, 3);
+        group.nodes.file.log.max_cluster_version = Some(BRANCHES - 1);
+        group.names.iter().for_each(|name| group.nodes.set_cluster_file(name, &group.nodes.file));
+        group.open().await;
+        group.corrupt(0);
+        group.until_repaired(0, 1).await;
     }))
     .await;
 }

@@ -73,6 +73,12 @@ pub mod news {
     pub const HEARTBEAT: std::time::Duration = std::time::Duration::from_millis(500);
 }
 
+/// Where a log came from.
+pub mod lineage {
+    #![allow(missing_docs, clippy::doc_markdown)]
+    tonic::include_proto!("agora.v1.lineage");
+}
+
 /// How a damaged node gets its group's grant to replace its data.
 pub mod repair {
     #![allow(missing_docs, clippy::doc_markdown)]

@@ -31,6 +31,8 @@ pub use self::story::{Fault, Round, Run, Story};
 pub const OPERATOR_PROGRAM: &str = "agora-operator";
 /// Stories mostly wait, so several share a core.
 const STORIES_PER_CORE: usize = 2;
+/// Long enough for an election and a commit.
+const RESTART_AFTER_MS: u64 = 900;
 const REPAIR_WITHIN: Duration = Duration::from_secs(4);
 
 /// Tells stories on one build.
@@ -135,8 +137,9 @@ fn play(shop: &mut Shop<'_>, round: &Round, diary: &mut Vec<String>) -> anyhow::
     let outcome = run(shop, round.run, diary)?;
     shop.kill(|_| true);
     shop.unlucky.clear();
+    shop.purging.clear();
     for (member, name) in shop.members.iter().enumerate() {
-        fs::write(shop.home.join("sabotage").join(name), "")?;
+        shop.set_machine(name, "")?;
         disks::copy(&shop.directory(member), &shop.home.join(format!("kept/{name}/{}", round.number)))?;
     }
     let after = shop.copies()?;
@@ -191,7 +194,22 @@ fn inject(shop: &mut Shop<'_>, member: usize, fault: Fault) -> anyhow::Result<()
                 .try_for_each(|(from, to)| fs::rename(from, to))?;
         }
         Fault::PassingEio => drop(shop.unlucky.insert(name.clone())),
-        Fault::Full => fs::write(shop.home.join("sabotage").join(name), "full=yes")?,
+        Fault::Full => shop.set_machine(name, "full=yes")?,
+        Fault::ClockBack => {
+            shop.late.insert(name.clone());
+            shop.set_machine(name, "")?;
+        }
+        Fault::Purges => drop(shop.purging.insert(name.clone())),
+        Fault::LostPosition | Fault::StalePosition => {
+            let (file, stale) = (directory.join("position"), kept.join("0/position"));
+            // An emptied directory stays empty.
+            if file.symlink_metadata().is_ok() {
+                fs::remove_file(&file)?;
+                if fault == Fault::StalePosition {
+                    fs::copy(stale, file)?;
+                }
+            }
+        }
         fault => disks::hurt(&directory, fault)?,
     }
     Ok(())
@@ -209,6 +227,13 @@ fn run(shop: &mut Shop<'_>, run: Run, diary: &mut Vec<String>) -> anyhow::Result
             shop.wait(ms)?;
         }
         Run::Alone(up, ms) => shop.start(up, false).and_then(|()| shop.wait(ms))?,
+        Run::Restarts(up, count) => {
+            for _ in 0..count {
+                shop.start(up, false)?;
+                shop.wait(RESTART_AFTER_MS)?;
+                shop.kill(|_| true);
+            }
+        }
         Run::UntilRepair(ms) => {
             shop.start(ALL, true)?;
             while repairs(shop) == repairs_before && began.elapsed() < REPAIR_WITHIN {
@@ -220,7 +245,7 @@ fn run(shop: &mut Shop<'_>, run: Run, diary: &mut Vec<String>) -> anyhow::Result
             shop.start(ALL, true)?;
             // A full disk is seen to first.
             shop.wait(500)?;
-            shop.members.iter().try_for_each(|name| fs::write(shop.home.join("sabotage").join(name), ""))?;
+            shop.members.iter().try_for_each(|name| shop.set_machine(name, ""))?;
             diary.clear();
             return operator::follow_health(shop, diary).map(Some);
         }

@@ -20,6 +20,8 @@ use super::story::MEMBERS;
 use super::{OPERATOR_PROGRAM, Search, disks};
 
 pub(super) const FILE: &str = "cluster.toml";
+/// The same, with a scrub each second.
+const PURGING_FILE: &str = "purging.toml";
 const WRITE_WITHIN: Duration = Duration::from_secs(6);
 
 /// Each write stores a random word, by which it is found in a copy's files.
@@ -34,6 +36,10 @@ pub(super) struct Shop<'a> {
     pub acknowledged: Writes,
     /// The members whose next start meets EIO.
     pub unlucky: BTreeSet<String>,
+    /// The members that purge their logs in this round.
+    pub purging: BTreeSet<String>,
+    /// The members whose clocks are behind.
+    pub late: BTreeSet<String>,
     options: StartOptions,
     running: BTreeMap<String, Child>,
     /// What the copies held, by a hash of their files. Most stay as they are from one look to the next.
@@ -52,10 +58,25 @@ impl<'a> Shop<'a> {
         }
         fs::create_dir_all(home.join("sabotage"))?;
         fs::write(home.join(FILE), options.config.to_toml()?)?;
+        let mut purging = options.config.clone();
+        purging.history.scrub_interval_s = 1;
+        fs::write(home.join(PURGING_FILE), purging.to_toml()?)?;
         std::os::unix::fs::symlink(&search.program, home.join(OPERATOR_PROGRAM))?;
         let members = options.config.endpoints(store).iter().map(|it| it.name.clone()).collect();
-        let (acknowledged, unlucky, running, seen) = Default::default();
-        Ok(Shop { search, home, store, members, acknowledged, unlucky, options, running, seen })
+        let (acknowledged, unlucky, purging, late, running, seen) = Default::default();
+        Ok(Shop {
+            search,
+            home,
+            store,
+            members,
+            acknowledged,
+            unlucky,
+            purging,
+            late,
+            options,
+            running,
+            seen,
+        })
     }
 
     fn config(&self) -> &ClusterConfig {
@@ -68,6 +89,12 @@ impl<'a> Shop<'a> {
 
     pub fn log(&self, name: &str) -> PathBuf {
         self.home.join(format!("{name}.log"))
+    }
+
+    /// Sets the faults of a member's machine, apart from its clock. Only a build with the feature `sabotage` heeds them.
+    pub fn set_machine(&self, name: &str, faults: &str) -> std::io::Result<()> {
+        let clock = if self.late.contains(name) { "clock_ms=-15000" } else { "" };
+        fs::write(self.home.join("sabotage").join(name), format!("{clock}\n{faults}"))
     }
 
     pub fn agora(&self, arguments: &[&str]) -> anyhow::Result<Output> {
@@ -97,7 +124,8 @@ impl<'a> Shop<'a> {
             wal.iter().fold(&mut command, |command, file| command.arg("-P").arg(file)).arg(program);
         }
         let log = File::options().create(true).append(true).open(self.log(name))?;
-        command.args(["serve", name, "--config"]).arg(self.home.join(FILE)).env(LIFELINE_VARIABLE, "1");
+        let file = self.home.join(if self.purging.contains(name) { PURGING_FILE } else { FILE });
+        command.args(["serve", name, "--config"]).arg(file).env(LIFELINE_VARIABLE, "1");
         let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log).spawn()?;
         self.running.insert(name.into(), child);
         Ok(())

@@ -32,6 +32,14 @@ pub enum Fault {
     Swapped,
     /// For one round.
     Full,
+    /// Its clock is 15 s behind from now on, as after a virtual machine's snapshot.
+    ClockBack,
+    /// For one round, it scrubs all the time, and so purges its log without waiting for the members that are down.
+    Purges,
+    /// The file `position` is gone, as it may be after a power cut.
+    LostPosition,
+    /// That file is as it was at the end of round 0.
+    StalePosition,
 }
 
 /// What runs after a round's faults. Every round ends with a kill of all processes.
@@ -41,6 +49,8 @@ pub enum Run {
     Writes([bool; MEMBERS], u64),
     /// These members run for so many ms without the other stores.
     Alone([bool; MEMBERS], u64),
+    /// These members start and are killed so many times, without the other stores.
+    Restarts([bool; MEMBERS], usize),
     /// All run until a repair begins, and for so many ms more.
     UntilRepair(u64),
     /// All start, and an operator does what `health` says.
@@ -89,6 +99,14 @@ impl Story {
             {
                 faults = vec![(*member, Fault::PutBack)];
             }
+            // These do no harm by themselves, but may hide a rollback.
+            if random.random_bool(0.4) {
+                let cover = pick(
+                    random,
+                    &[Fault::ClockBack, Fault::Purges, Fault::LostPosition, Fault::StalePosition],
+                );
+                faults.extend(members[..pick(random, &[1, 2, 3])].iter().map(|member| (*member, cover)));
+            }
             // A quorum without the member that knows best, or any.
             let down = if is_aimed && hit < 2 { members[1] } else { random.random_range(0..2 * MEMBERS) };
             let up = [0, 1, 2].map(|member| member != down);
@@ -97,6 +115,7 @@ impl Story {
                 0..=6 if hit == 1 && fault.corrupts() => Run::UntilRepair(pick(random, &[0, 0, 30, 200])),
                 0..=4 if hit == MEMBERS => Run::Operator,
                 0..=4 if hit == 2 => Run::Alone(up, pick(random, &[100, 2500, 2500])),
+                9 if number > 1 => Run::Restarts(up, pick(random, &[3, 3, 35])),
                 _ => Run::Writes(up, pick(random, &[400, 1500])),
             };
             behind = if matches!(run, Run::UntilRepair(_)) { Some(members[0]) } else { Some(down) };
@@ -165,6 +184,7 @@ impl fmt::Display for Story {
             match *run {
                 Run::Writes(up, ms) => write!(f, "{} get writes, and run {ms} ms more.", names(up)),
                 Run::Alone(up, ms) => write!(f, "{} run {ms} ms without the other stores.", names(up)),
+                Run::Restarts(up, count) => write!(f, "{} restart {count} times.", names(up)),
                 Run::UntilRepair(ms) => write!(f, "All run until {ms} ms into a repair."),
                 Run::Operator => write!(f, "All start, and the operator follows `health`."),
             }?;

@@ -2,8 +2,11 @@
 
 use std::path::Path;
 
-use agora_chaos::search::Fault::{Emptied, Marked, PassingEio, PutBack, RolledBack, ZeroedTail};
-use agora_chaos::search::Run::{Alone, Operator, UntilRepair, Writes};
+use agora_chaos::search::Fault::{
+    ClockBack, Emptied, LostPosition, Marked, PassingEio, Purges, PutBack, RolledBack, StalePosition,
+    ZeroedTail,
+};
+use agora_chaos::search::Run::{Alone, Operator, Restarts, UntilRepair, Writes};
 use agora_chaos::search::{Fault, Round, Run, Search, Story};
 use agora_runtime::Role;
 
@@ -108,4 +111,41 @@ fn the_last_member_of_a_group_that_started_empty_is_moved_aside() {
 #[ignore = "slow"]
 fn copies_are_called_diverged_although_the_first_member_is_behind_both() {
     holds(&[(&[], without(A)), (&[(C, RolledBack(0))], without(B)), (&[(A, RolledBack(1))], Operator)]);
+}
+
+const B_AND_C: [bool; 3] = [false, true, true];
+
+#[test]
+#[ignore = "slow"]
+fn a_fork_is_found_although_the_clock_went_back_with_the_disk() {
+    let rollback = [(B, RolledBack(0)), (B, ClockBack), (C, ClockBack)];
+    holds(&[(&[], without(C)), (&rollback, Alone(B_AND_C, 2500)), (&[], Operator)]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_snapshot_replaces_the_last_copy_although_the_clock_went_back_and_the_log_was_purged() {
+    holds(&[
+        (&[], without(C)),
+        (&[(B, RolledBack(0)), (B, ClockBack), (C, ClockBack)], Restarts(B_AND_C, 5)),
+        (&[(B, Purges), (C, Purges)], Alone(B_AND_C, 5000)),
+        (&[], Alone(ALL, 2500)),
+        (&[], Operator),
+    ]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_fork_is_remembered_after_many_restarts() {
+    holds(&[(&[], without(C)), (&[(B, RolledBack(0))], Restarts(B_AND_C, 40)), (&[], Operator)]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_fork_is_found_although_the_position_files_are_stale_or_missing() {
+    holds(&[
+        (&[], without(C)),
+        (&[(B, RolledBack(0))], Alone(B_AND_C, 2500)),
+        (&[(A, LostPosition), (B, LostPosition), (C, StalePosition)], Operator),
+    ]);
 }

@@ -116,6 +116,17 @@ pub enum ClusterError {
         /// The size of the group.
         members: usize,
     },
+    /// The node has writes that its group lacks.
+    #[error(
+        "{name} can't be replaced: {path} has writes that its group lacks. `agora health` gives the next step. To give \
+         them up, first move that directory out of the data directory"
+    )]
+    HasMissedWrites {
+        /// The node.
+        name: String,
+        /// Its data directory.
+        path: String,
+    },
     /// A node's data directory is a mount point.
     #[error(
         "{} is a mount point and can't be renamed: stop the node, then move the contents away or mount \

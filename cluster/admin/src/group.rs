@@ -14,6 +14,7 @@ use agora_runtime::{ClusterConfig, Endpoint, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster_file::without_node;
+use crate::copies::Copies;
 use crate::discovery::{add_unlisted_voters, known_members};
 use crate::error::ClusterError;
 use crate::prober::Prober;
@@ -79,7 +80,7 @@ impl Group<'_> {
         Ok(config)
     }
 
-    /// Checks that the other nodes form a quorum, so that wiping this one loses nothing.
+    /// Checks that the other nodes form a quorum and are not known to lack its writes, so that wiping this one loses nothing.
     pub async fn check_quorum_without(&self, name: &str, status: &ClusterStatus) -> Result<(), ClusterError> {
         let mut status = status.clone();
         add_unlisted_voters(self.prober, &mut ClusterConfig::clone(&self.config), &mut status).await;
@@ -88,9 +89,15 @@ impl Group<'_> {
         let others: Vec<_> =
             status.of_role(self.role).filter(|node| node.name != name && !node.stray).collect();
         let (ready, members) = (self.count_voting(&others).await, status.group_size(self.role));
-        match ready > members / 2 {
-            true => Ok(()),
-            false => Err(ClusterError::GroupNeedsIt { name: name.to_owned(), ready, members }),
+        if ready <= members / 2 {
+            return Err(ClusterError::GroupNeedsIt { name: name.to_owned(), ready, members });
+        }
+        let asked =
+            status.of_role(self.role).map(|it| (it.role, &*it.name, it.answers().then_some(&it.address)));
+        let (copies, _) = Copies::find(&self.config, Some(self.prober), asked.collect()).await;
+        match copies.missed_directory(&status, self.role, name) {
+            Some(path) => Err(ClusterError::HasMissedWrites { name: name.to_owned(), path: path.to_owned() }),
+            None => Ok(()),
         }
     }
 

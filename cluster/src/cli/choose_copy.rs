@@ -4,8 +4,9 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use agora_admin::{Copies, Copy, Prober, out};
-use agora_identity::copies::{is_as_late, latest, supersedes};
-use agora_proto::repair::Position;
+use agora_db_node::RecoveryError;
+use agora_lineage::{Step, latest};
+use agora_proto::repair::DataCopy;
 use agora_runtime::{ClusterConfig, Role};
 use agora_storage::StorageError;
 use anyhow::{anyhow, bail, ensure};
@@ -18,11 +19,11 @@ pub(super) struct Reach {
     role: Role,
     shop: Option<u64>,
     /// On this machine, and opened to the last record.
-    readable: Vec<(Copy, Position)>,
+    readable: Vec<Copy>,
     /// On this machine.
     failed: Vec<(Copy, anyhow::Error)>,
     /// As the members that run report them.
-    reported: Vec<(Copy, Position)>,
+    reported: Vec<Copy>,
     unseen: Vec<String>,
 }
 
@@ -41,25 +42,28 @@ impl Reach {
         here.try_for_each(|copy| agora_db_node::ensure_outside(copy.data.path.as_ref(), scratch))?;
         let (shop, all) = (copies.shop_for(role), copies.0.into_iter().filter(|copy| copy.role == role));
         let (reported, local): (Vec<_>, Vec<_>) = all.partition(|copy| copy.is_reported);
-        let (mut readable, mut failed) = (Vec::new(), Vec::new());
+        let (mut readable, mut failed, mut opened) = (Vec::new(), Vec::new(), Vec::new());
         for copy in local {
-            match agora_db_node::examine(file, role, copy.data.path.as_ref(), scratch).await {
-                Ok(position) => readable.push((copy, position)),
+            let examined = agora_db_node::examine(file, role, copy.data.path.as_ref(), scratch).await;
+            if !examined.as_ref().is_err_and(is_in_use) {
+                opened.push(copy.clone());
+            }
+            match examined {
+                Ok(position) => {
+                    let data = DataCopy { position: Some(position), ..copy.data };
+                    readable.push(Copy::new(role, &copy.member, false, data));
+                }
                 Err(error) => failed.push((copy, error)),
             }
         }
-        let (locked, unusable): (Vec<_>, Vec<_>) = failed.iter().partition(|(_, error)| is_in_use(error));
-        let opened = readable.iter().map(|(copy, _)| copy).chain(unusable.iter().map(|(copy, _)| copy));
+        let (locked, opened) = (failed.iter().filter(|(_, error)| is_in_use(error)), opened.iter());
         let is_opened = |copy: &Copy| {
             opened.clone().any(|it| (&it.member, &it.data.position) == (&copy.member, &copy.data.position))
         };
         // A member that holds its lock may be unable to answer.
         let is_mute = |copy: &&Copy| reported.iter().all(|it| it.member != copy.member);
-        let mute = locked
-            .iter()
-            .map(|(copy, _)| copy)
-            .filter(is_mute)
-            .map(|it| Copy { is_reported: true, ..it.clone() });
+        let mute =
+            locked.map(|(copy, _)| copy).filter(is_mute).map(|it| Copy { is_reported: true, ..it.clone() });
         let running = Vec::from_iter(reported.iter().filter(|copy| !is_opened(copy)).cloned().chain(mute));
         let is_seen = |name: &String| {
             running.iter().all(|it| it.member != *name || it.data.position.is_some())
@@ -67,23 +71,22 @@ impl Reach {
         };
         let unseen =
             file.endpoints(role).iter().map(|node| node.name.clone()).filter(|name| !is_seen(name)).collect();
-        let reported =
-            running.into_iter().filter_map(|copy| Some((copy.clone(), copy.data.position?))).collect();
+        let reported = running.into_iter().filter(|copy| copy.data.position.is_some()).collect();
         Ok(Reach { role, shop, readable, failed, reported, unseen })
     }
 
     /// One line for each copy, and one for the members that were not seen.
     pub fn print(&self) {
-        for (copy, position) in self.readable.iter().chain(&self.reported) {
-            let date_ms = position.written.saturating_add_signed(position.clock_offset_ms);
-            let written = match Some(UNIX_EPOCH + Duration::from_millis(date_ms.min(DATE_MS_MAX)))
-                .filter(|_| position.written > 0)
-            {
-                _ if !self.is_of_shop(position) => "not of this shop".into(),
-                Some(date) => format!("last write by {}", humantime::format_rfc3339_millis(date)),
+        for copy in self.readable.iter().chain(&self.reported) {
+            let date_ms = copy.data.position.as_ref().map_or(0, |it| it.written_ms).min(DATE_MS_MAX);
+            let date = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(date_ms));
+            let written = match copy.position.log.last_write() {
+                _ if !self.is_of_shop(copy) => "not of this shop".into(),
                 None => "no write".into(),
+                Some(_) if date_ms == 0 => "last write of unknown date".into(),
+                Some(_) => format!("last write by {date}"),
             };
-            out::line(&format!("{}: log position {}, {written}", describe(copy), position.index));
+            out::line(&format!("{}: log position {}, {written}", describe(copy), copy.position.last_index()));
         }
         self.print_unusable();
         if !self.unseen.is_empty() {
@@ -101,25 +104,32 @@ impl Reach {
     }
 
     /// Copies of another shop count only if there is nothing else.
-    fn is_of_shop(&self, position: &Position) -> bool {
-        let has_shop = |position: &Position| Some(position.shop) == self.shop;
-        has_shop(position) || !self.readable.iter().chain(&self.reported).any(|(_, it)| has_shop(it))
+    fn is_of_shop(&self, copy: &Copy) -> bool {
+        let has_shop = |copy: &Copy| Some(copy.shop()) == self.shop;
+        has_shop(copy) || !self.readable.iter().chain(&self.reported).any(has_shop)
+    }
+
+    /// The copies that can't be read, and may have writes of this shop.
+    fn unusable(&self) -> impl Iterator<Item = &(Copy, anyhow::Error)> {
+        self.failed.iter().filter(|(copy, error)| {
+            let is_empty = matches!(error.downcast_ref(), Some(RecoveryError::Nothing(_)));
+            !is_in_use(error) && !is_empty && (copy.shop() == 0 || self.is_of_shop(copy))
+        })
     }
 
     /// The latest readable copy, of all or of those in the directory of one node. `name` is what the operator asked for.
     pub fn choose(mut self, name: &str, node: Option<&Path>, accepts_loss: bool) -> anyhow::Result<Copy> {
         let is_wanted =
             |copy: &Copy| node.is_none_or(|directory| Path::new(&copy.data.path).starts_with(directory));
-        let pool = self
-            .readable
-            .iter()
-            .filter(|(copy, it)| is_wanted(copy) && (node.is_some() || self.is_of_shop(it)));
+        let pool =
+            self.readable.iter().filter(|copy| is_wanted(copy) && (node.is_some() || self.is_of_shop(copy)));
         let pool = Vec::from_iter(pool.cloned());
         let in_use = self.failed.iter().position(|(copy, error)| is_wanted(copy) && is_in_use(error));
         if let Some(at) = in_use.filter(|_| node.is_some() || pool.is_empty()) {
             return Err(self.failed.swap_remove(at).1);
         }
-        let Some(first) = pool.first() else {
+        let is_named = |copy: &Copy| copy.member == name && copy.data.is_in_use;
+        let Some(chosen) = latest(&pool, |copy| &copy.position, is_named) else {
             let last_resort = match self.role {
                 Role::Financial => {
                     "start the ledger with its directories moved aside, and run `agora recover financial`"
@@ -136,49 +146,63 @@ impl Reach {
                 error.unwrap_or_default()
             );
         };
-        // Of diverged copies, one that ends its branch: the named member's, if it does.
-        let is_named = |(copy, _): &&(Copy, Position)| copy.member == name && copy.data.is_in_use;
-        let ends_branch = |(_, own): &&(Copy, Position)| {
-            pool.iter().all(|(_, it)| is_as_late(own, it) || !is_as_late(it, own))
-        };
-        let best = latest(&pool, |(_, position)| position).or(pool.iter().filter(ends_branch).find(is_named));
-        let (chosen, own) = best.or(pool.iter().find(ends_branch)).unwrap_or(first);
-        let others = self.readable.iter().chain(&self.reported).filter(|(_, it)| self.is_of_shop(it));
-        let later = Vec::from_iter(others.filter(|(_, it)| !is_as_late(own, it)));
-        let is_later = |it: &Position| self.is_of_shop(it) && !supersedes(own, it);
-        let unusable = self
-            .failed
-            .iter()
-            .find(|(it, error)| !is_in_use(error) && it.data.position.as_ref().is_some_and(is_later));
+        self.check(chosen, name, accepts_loss).map(|()| chosen.clone())
+    }
+
+    /// Fails if to go on from `chosen` may lose writes, unless the operator accepts that.
+    fn check(&self, chosen: &Copy, name: &str, accepts_loss: bool) -> anyhow::Result<()> {
         let (member, store, chosen_one) = (&chosen.member, self.role, describe(chosen));
-        match (later.iter().find(|(_, it)| !is_as_late(it, own)), later.first(), unusable) {
-            (Some((rival, _)), ..) if !(accepts_loss && member == name) => Err(anyhow!(
+        let others =
+            Vec::from_iter(self.readable.iter().chain(&self.reported).filter(|it| self.is_of_shop(it)));
+        let with_step = |step| {
+            others
+                .iter()
+                .find(|it| (it.is_reported || it.data.path != chosen.data.path) && it.step(chosen) == step)
+        };
+        if let Some(rival) = with_step(Step::Choose).filter(|_| !(accepts_loss && member == name)) {
+            bail!(
                 "the copies have diverged: {chosen_one} and {} each have writes that the other lacks. Both stay as they are. \
                  Choose one with `agora recover {member} --into DIR --accept-loss`, or the same with the other node",
                 describe(rival)
-            )),
-            _ if accepts_loss => Ok(chosen.clone()),
-            (_, Some((copy, _)), _) => Err(anyhow!(
+            );
+        }
+        if accepts_loss {
+            return Ok(());
+        }
+        if let Some(later) = with_step(Step::GoOnFromIt) {
+            bail!(
                 "{} is later than {chosen_one}. Stop that member, and run `agora recover {store} --into DIR` on its machine. \
                  --accept-loss passes over it",
-                describe(copy),
+                describe(later),
+            );
+        }
+        let go_on = format!("run `agora recover {name} --into DIR --accept-loss`");
+        for (copy, error) in self.unusable() {
+            let is = match copy.step(chosen) {
+                Step::GiveUp | Step::Fenced => continue,
+                Step::SetAside => "may be",
+                Step::GoOnFromIt | Step::Choose => "is",
+            };
+            let (copy, cause) = (describe(copy), cause(error));
+            bail!(
+                "{copy} {is} later than {chosen_one}, but unusable: {cause}. If that can't be put right, {go_on}"
+            );
+        }
+        match with_step(Step::SetAside) {
+            Some(unknown) => Err(anyhow!(
+                "{} can't be compared with {chosen_one}, and may have writes that it lacks. To go on without them, {go_on}",
+                describe(unknown)
             )),
-            (.., Some((copy, error))) => Err(anyhow!(
-                "{} is later than {chosen_one}, but unusable: {}. If that can't be put right, run \
-                 `agora recover {name} --into DIR --accept-loss`",
-                describe(copy),
-                cause(error)
-            )),
-            _ => Ok(chosen.clone()),
+            None => Ok(()),
         }
     }
 
-    /// Fails if a readable copy has writes that the running members lack.
+    /// Fails if a readable copy may have writes that the running members lack.
     pub fn refuse_loss(&self) -> anyhow::Result<()> {
-        let running = || self.reported.iter().filter(|(copy, _)| copy.data.is_in_use);
-        for (copy, position) in self.readable.iter().filter(|(_, it)| self.is_of_shop(it)) {
+        let running = || self.reported.iter().filter(|copy| copy.data.is_in_use);
+        for copy in self.readable.iter().filter(|copy| self.is_of_shop(copy)) {
             ensure!(
-                running().any(|(_, own)| supersedes(own, position)),
+                running().any(|own| matches!(copy.step(own), Step::GiveUp | Step::Fenced)),
                 "{} has writes that the running members lack. Stop them, and run `agora recover {} --into DIR`. \
                  --accept-loss passes over it",
                 describe(copy),

@@ -1,5 +1,6 @@
 //! The table of calls: one row for each command and query of `customer.proto`.
 
+use agora_machine::Effect::{Chore, Write};
 use agora_machine::OnFullDisk::{Refused, Runs};
 use agora_machine::Reads::{History, Index, Memory};
 use agora_machine::Sender::{Frontend, Operator};
@@ -35,42 +36,44 @@ pub(crate) fn command_row(command: &command::Body) -> CommandRow<Dedup<'_>> {
     use Dedup::*;
     use Owner::*;
     use command::Body::*;
-    let (since, sender, reads, on_full_disk, dedup) = match command {
-        CreateAccount(_) => (FIRST, Frontend, Memory, Refused, Key(Anonymous)),
-        OpenSession(it) => (FIRST, Frontend, Memory, Runs, PriorityKey(User(it.role().owner(it.user_id)))),
-        CloseSession(it) => (FIRST, Frontend, Memory, Runs, PriorityKey(Session(&it.token_hash))),
-        TouchSession(it) => (FIRST, Frontend, Memory, Runs, Key(Session(&it.token_hash))),
-        AddToCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
-        RemoveFromCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
-        SaveCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
-        ClearCart(it) => (FIRST, Frontend, Memory, Refused, Key(Session(&it.token_hash))),
-        BeginPurchase(it) => (FIRST, Frontend, History, Runs, PriorityKey(Session(&it.token_hash))),
-        CompletePurchase(_) => (FIRST, Frontend, History, Runs, Inherent),
-        AbortPurchase(_) => (FIRST, Frontend, History, Runs, Inherent),
-        SettlePurchase(_) => (FIRST, Frontend, History, Runs, Inherent),
-        ClaimPurchases(_) => (FIRST, Frontend, History, Runs, Inherent),
-        Sweep(_) => (FIRST, Frontend, History, Runs, Inherent),
-        ClaimKey(_) => (FIRST, Frontend, Memory, Refused, Key(Anonymous)),
-        LogIn(_) => (EDITS, Frontend, Memory, Runs, PriorityKey(Anonymous)),
-        FailLogin(_) => (EDITS, Frontend, Memory, Runs, Key(Anonymous)),
-        ChangePassword(it) => (EDITS, Frontend, Memory, Runs, PriorityKey(Session(&it.token_hash))),
-        CloseAccount(it) => (EDITS, Frontend, Memory, Runs, Key(Session(&it.token_hash))),
-        SetDisabled(_) => (EDITS, Operator, Memory, Runs, Key(Anonymous)),
-        FinishWithdrawals(_) => (EDITS, Frontend, Memory, Runs, Inherent),
-        InitSigningKey(_) => (EDITS, Frontend, Memory, Runs, Inherent),
-        RotateSigningKey(_) => (OPERATIONS, Operator, Memory, Runs, Standalone),
-        RecordBackup(_) => (OPERATIONS, Operator, Memory, Runs, Standalone),
-        BeginOrder(it) => (ORDERS, Frontend, History, Runs, PriorityKey(buyer(Some(it)))),
-        ChangeLine(it) => (ORDERS, Frontend, History, Runs, Key(Session(&it.token_hash))),
-        AdvanceRefund(_) => (ORDERS, Frontend, History, Runs, Inherent),
-        ClaimRefunds(_) => (ORDERS, Frontend, History, Runs, Inherent),
-        CompleteOrder(_) => (EVENTS, Frontend, History, Runs, Inherent),
-        Checkout(it) => (CHECKOUT, Frontend, History, Runs, PriorityKey(buyer(it.order.as_ref()))),
-        SetTracking(it) => (CHECKOUT, Frontend, History, Runs, Key(Session(&it.token_hash))),
-        ResetPassword(_) => (CHECKOUT, Operator, Memory, Runs, Key(Anonymous)),
-        RefundLines(_) => (QUOTES, Operator, History, Runs, Inherent),
+    let (since, sender, effect, reads, on_full_disk, dedup) = match command {
+        CreateAccount(_) => (FIRST, Frontend, Write, Memory, Refused, Key(Anonymous)),
+        OpenSession(it) => {
+            (FIRST, Frontend, Write, Memory, Runs, PriorityKey(User(it.role().owner(it.user_id))))
+        }
+        CloseSession(it) => (FIRST, Frontend, Write, Memory, Runs, PriorityKey(Session(&it.token_hash))),
+        TouchSession(it) => (FIRST, Frontend, Write, Memory, Runs, Key(Session(&it.token_hash))),
+        AddToCart(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Session(&it.token_hash))),
+        RemoveFromCart(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Session(&it.token_hash))),
+        SaveCart(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Session(&it.token_hash))),
+        ClearCart(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Session(&it.token_hash))),
+        BeginPurchase(it) => (FIRST, Frontend, Write, History, Runs, PriorityKey(Session(&it.token_hash))),
+        CompletePurchase(_) => (FIRST, Frontend, Write, History, Runs, Inherent),
+        AbortPurchase(_) => (FIRST, Frontend, Write, History, Runs, Inherent),
+        SettlePurchase(_) => (FIRST, Frontend, Write, History, Runs, Inherent),
+        ClaimPurchases(_) => (FIRST, Frontend, Chore, History, Runs, Inherent),
+        Sweep(_) => (FIRST, Frontend, Chore, History, Runs, Inherent),
+        ClaimKey(_) => (FIRST, Frontend, Write, Memory, Refused, Key(Anonymous)),
+        LogIn(_) => (EDITS, Frontend, Write, Memory, Runs, PriorityKey(Anonymous)),
+        FailLogin(_) => (EDITS, Frontend, Write, Memory, Runs, Key(Anonymous)),
+        ChangePassword(it) => (EDITS, Frontend, Write, Memory, Runs, PriorityKey(Session(&it.token_hash))),
+        CloseAccount(it) => (EDITS, Frontend, Write, Memory, Runs, Key(Session(&it.token_hash))),
+        SetDisabled(_) => (EDITS, Operator, Write, Memory, Runs, Key(Anonymous)),
+        FinishWithdrawals(_) => (EDITS, Frontend, Chore, Memory, Runs, Inherent),
+        InitSigningKey(_) => (EDITS, Frontend, Chore, Memory, Runs, Inherent),
+        RotateSigningKey(_) => (OPERATIONS, Operator, Write, Memory, Runs, Standalone),
+        RecordBackup(_) => (OPERATIONS, Operator, Chore, Memory, Runs, Standalone),
+        BeginOrder(it) => (ORDERS, Frontend, Write, History, Runs, PriorityKey(buyer(Some(it)))),
+        ChangeLine(it) => (ORDERS, Frontend, Write, History, Runs, Key(Session(&it.token_hash))),
+        AdvanceRefund(_) => (ORDERS, Frontend, Write, History, Runs, Inherent),
+        ClaimRefunds(_) => (ORDERS, Frontend, Chore, History, Runs, Inherent),
+        CompleteOrder(_) => (EVENTS, Frontend, Write, History, Runs, Inherent),
+        Checkout(it) => (CHECKOUT, Frontend, Write, History, Runs, PriorityKey(buyer(it.order.as_ref()))),
+        SetTracking(it) => (CHECKOUT, Frontend, Write, History, Runs, Key(Session(&it.token_hash))),
+        ResetPassword(_) => (CHECKOUT, Operator, Write, Memory, Runs, Key(Anonymous)),
+        RefundLines(_) => (QUOTES, Operator, Write, History, Runs, Inherent),
     };
-    CommandRow { since, sender, reads, on_full_disk, dedup }
+    CommandRow { since, sender, effect, reads, on_full_disk, dedup }
 }
 
 fn buyer(order: Option<&BeginOrder>) -> Owner<'_> {

@@ -24,8 +24,10 @@ impl CustomerDb {
             Ok(parsed) => parsed,
             Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
         };
+        let row = command_row(&change);
+        self.system.note(row.effect);
         // Before deduplication: the build that logged this may not have known the command, and recorded nothing.
-        if let Err(too_new) = self.system.require(command_row(&change).since) {
+        if let Err(too_new) = self.system.require(row.since) {
             return respond(Err(too_new));
         }
         if let Some(throttled) = self.throttled(now, &change) {

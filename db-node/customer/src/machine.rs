@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Changes, CorruptRecord, History, HistoryRows, Malformed, QueryRow, Reads, Record, Sender, StateMachine,
-    Summary, Timestamp, merge_by_key,
+    Changes, CorruptRecord, Effect, History, HistoryRows, Malformed, QueryRow, Reads, Record, Sender,
+    StateMachine, Summary, Timestamp, merge_by_key,
 };
-use agora_proto::v1::customer::Query;
+use agora_proto::v1::customer::{Command, Query};
 use agora_proto::{CallMessage, shop};
 use bytes::Bytes;
 
@@ -27,6 +27,11 @@ impl StateMachine for CustomerDb {
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
         parse_command(command).map(drop)
+    }
+
+    fn is_write(command: &[u8]) -> bool {
+        let body = Command::peek(command).and_then(|it| it.body);
+        body.is_some_and(|body| command_row(&body).effect == Effect::Write)
     }
 
     fn command_sender(command: &[u8]) -> Sender {

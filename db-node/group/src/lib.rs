@@ -26,13 +26,14 @@ pub use agora_group_replica::membership::{
 #[cfg(fuzzing)]
 pub use agora_group_replica::peer::fuzz::fuzz_framing;
 pub use agora_group_replica::peer::{PeerOptions, Timing};
-pub use agora_group_replica::recovery::Seed;
+pub use agora_group_replica::recovery::{RecoveryError, Seed};
 pub use agora_group_replica::replica::history::{catch_history_failure, temporary_history};
 pub use agora_group_replica::replica::{Replica, ReplicaError};
 pub use agora_group_replica::reporter::Reporter;
 pub use agora_group_replica::runtime::{spawn, wall_clock_ms};
 pub use agora_group_replica::snapshot::needed_bytes;
 pub use agora_group_replica::status::{GroupStatus, Protocol};
+pub use agora_group_replica::trail::BRANCHES_NOTED;
 #[cfg(fuzzing)]
 pub use agora_group_sequencer::fuzz_broadcast;
 pub use agora_group_sequencer::{BroadcastSettings, LinkFaults};

@@ -8,7 +8,6 @@
 //! |---|---|
 //! | [`advice`] | what an operator should do about a node that does not serve |
 //! | [`caller`] | which nodes a frontend or a command may call |
-//! | [`copies`] | which copy of a store holds the writes of which |
 //! | [`node`] | whether a node may serve, and what its group should commit |
 //! | `first_record` | how a shop gets its record, and what holds until then |
 //! | `gossip` | what nodes tell each other, and whose word counts |
@@ -18,7 +17,6 @@
 
 pub mod advice;
 pub mod caller;
-pub mod copies;
 mod first_record;
 mod gossip;
 mod group;

@@ -2,6 +2,7 @@
 //!
 //! Only the operator calls the ledger over gRPC. Frontends pay over SOAP, and must not choose the decision.
 
+use agora_machine::Effect::Write;
 use agora_machine::OnFullDisk::{Refused, Runs};
 use agora_machine::Reads::{History, Memory};
 use agora_machine::Sender::Operator;
@@ -13,13 +14,13 @@ pub(crate) struct ById;
 
 pub(crate) fn command_row(command: &command::Body) -> CommandRow<ById> {
     use command::Body::*;
-    let (since, sender, reads, on_full_disk, dedup) = match command {
-        Authorize(_) => (FIRST, Operator, History, Runs, ById),
-        Void(_) => (FIRST, Operator, History, Runs, ById),
-        Import(_) => (FIRST, Operator, History, Refused, ById),
-        Refund(_) => (ORDERS, Operator, History, Runs, ById),
+    let (since, sender, effect, reads, on_full_disk, dedup) = match command {
+        Authorize(_) => (FIRST, Operator, Write, History, Runs, ById),
+        Void(_) => (FIRST, Operator, Write, History, Runs, ById),
+        Import(_) => (FIRST, Operator, Write, History, Refused, ById),
+        Refund(_) => (ORDERS, Operator, Write, History, Runs, ById),
     };
-    CommandRow { since, sender, reads, on_full_disk, dedup }
+    CommandRow { since, sender, effect, reads, on_full_disk, dedup }
 }
 
 pub(crate) fn query_row(query: &query::Body) -> QueryRow {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Changes, CorruptRecord, History, HistoryRows, Malformed, OnFullDisk, QueryRow, Reads, Record, Sender,
-    StateMachine, Summary, System, TableId, Timestamp, encode,
+    Changes, CorruptRecord, Effect, History, HistoryRows, Malformed, OnFullDisk, QueryRow, Reads, Record,
+    Sender, StateMachine, Summary, System, TableId, Timestamp, encode,
 };
 use agora_proto::common::{Code, Refusal};
 use agora_proto::ledger::response::Body;
-use agora_proto::ledger::{Empty, Query, Response, command, query};
+use agora_proto::ledger::{Command, Empty, Query, Response, command, query};
 use agora_proto::{CallMessage, shop};
 use bytes::Bytes;
 use prost::Message;
@@ -29,6 +29,11 @@ impl StateMachine for Ledger {
 
     fn check(command: &[u8]) -> Result<(), Malformed> {
         parse_command(command).map(drop)
+    }
+
+    fn is_write(command: &[u8]) -> bool {
+        let body = Command::peek(command).and_then(|it| it.body);
+        body.is_some_and(|body| command_row(&body).effect == Effect::Write)
     }
 
     fn command_sender(command: &[u8]) -> Sender {
@@ -122,6 +127,7 @@ impl StateMachine for Ledger {
 impl Ledger {
     fn execute(&mut self, command: command::Body) -> Result<Body, Refusal> {
         let row = command_row(&command);
+        self.system.note(row.effect);
         self.system.require(row.since)?;
         if row.on_full_disk == OnFullDisk::Refused {
             self.system.check_disk_space()?;

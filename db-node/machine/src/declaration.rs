@@ -10,6 +10,8 @@ pub struct CommandRow<Dedup> {
     pub since: u32,
     /// Who may send it.
     pub sender: Sender,
+    /// Whether anybody would miss it if it were lost.
+    pub effect: Effect,
     /// What it may read, apart from the deduplication table.
     pub reads: Reads,
     /// What becomes of it while the disks are nearly full.
@@ -36,6 +38,15 @@ pub enum Sender {
     Frontend,
     /// The operator alone.
     Operator,
+}
+
+/// What a command means to the users. Copies of a store are compared by their writes alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// A user or an operator has asked for it, or it is a step of what they asked for.
+    Write,
+    /// The cluster sends it by itself, and would send it again if it were lost.
+    Chore,
 }
 
 /// Where a call's data lies.

@@ -24,7 +24,7 @@ mod table;
 mod time;
 
 pub use changes::{Change, Changes, WriteChange};
-pub use declaration::{CommandRow, OnFullDisk, QueryRow, Reads, Sender};
+pub use declaration::{CommandRow, Effect, OnFullDisk, QueryRow, Reads, Sender};
 pub use dedup::{ANSWER_OVERHEAD_BYTES, DEDUP_BYTES_MAX, DedupLoader, DedupTable};
 pub use dense_map::{DenseMap, Serial};
 pub use dense_table::{DenseTable, HasDelta};
@@ -35,12 +35,12 @@ pub use prefetch::prefetch;
 pub use record::{CorruptRecord, Record, TableId, decode, encode, merge_by_key};
 pub use sorted_map::SortedMap;
 pub use state_machine::{Malformed, StateMachine};
-pub use system::cluster::{CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, QUOTES, REPAIRS};
+pub use system::cluster::{BRANCHES, CHECKOUT, EDITS, EVENTS, IDENTITY, OPERATIONS, ORDERS, QUOTES, REPAIRS};
 pub use system::repair::{GRANT_LASTS, repair_command};
 pub use system::shop::shop_command;
 pub use system::{
-    CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, Lookup, Summary, System, raise_id_floor,
-    report_command,
+    CLUSTER_VERSION, Call, ClusterState, FIRST_CLUSTER_VERSION, LINEAGE, Lookup, Summary, System,
+    raise_id_floor, report_command,
 };
 pub use table::Table;
 pub use time::Timestamp;

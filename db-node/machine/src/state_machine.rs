@@ -46,6 +46,12 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     /// The bytes are not a command.
     fn check(command: &[u8]) -> Result<(), Malformed>;
 
+    /// Whether these bytes are a command with the [effect](crate::Effect) of a write. Replicas record the answer, so it
+    /// must never change.
+    fn is_write(command: &[u8]) -> bool {
+        Self::check(command).is_ok()
+    }
+
     /// Who may send a command. Any answer will do for bytes that [`StateMachine::check`] refuses.
     fn command_sender(_command: &[u8]) -> Sender {
         Sender::Operator

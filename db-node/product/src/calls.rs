@@ -1,5 +1,6 @@
 //! The table of calls: one row for each command and query of `product.proto`.
 
+use agora_machine::Effect::{Chore, Write};
 use agora_machine::OnFullDisk::{Refused, Runs};
 use agora_machine::Reads::{History, Index, Memory};
 use agora_machine::Sender::{Frontend, Operator};
@@ -22,36 +23,46 @@ const ANONYMOUS: u64 = 0;
 pub fn command_row(command: &command::Body) -> CommandRow<Dedup> {
     use Dedup::*;
     use command::Body::*;
-    let (since, sender, reads, on_full_disk, dedup) = match command {
-        RegisterItem(it) => (FIRST, Frontend, Memory, Refused, Key(Seller.owner(it.seller_id))),
-        ChangePrice(it) => (FIRST, Frontend, Memory, Refused, Key(Seller.owner(it.seller_id))),
-        UpdateUnits(it) => (FIRST, Frontend, Memory, Refused, Key(Seller.owner(it.seller_id))),
-        RemoveItem(it) => (FIRST, Frontend, Memory, Refused, Key(Seller.owner(it.seller_id))),
-        GiveFeedback(it) => (FIRST, Frontend, Memory, Refused, Key(Buyer.owner(it.buyer_id))),
-        Reserve(it) => (FIRST, Frontend, History, Runs, Inherent(Buyer.owner(it.buyer_id))),
-        CommitReservation(_) => (FIRST, Frontend, History, Runs, Inherent(ANONYMOUS)),
-        ReleaseReservation(_) => (FIRST, Frontend, History, Runs, Inherent(ANONYMOUS)),
-        ForgetSold(_) => (FIRST, Frontend, History, Runs, Inherent(ANONYMOUS)),
-        Sweep(_) => (FIRST, Frontend, History, Runs, Inherent(ANONYMOUS)),
-        ClaimKey(_) => (FIRST, Frontend, Memory, Refused, Key(ANONYMOUS)),
-        EditItem(it) => (EDITS, Frontend, Memory, Refused, Key(Seller.owner(it.seller_id))),
-        WithdrawItems(_) => (EDITS, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
-        RegisterDescribedItem(it) => {
-            (ORDERS, Frontend, Memory, Refused, Key(seller(it.item.as_ref().map(|item| item.seller_id))))
-        }
-        EditDescribedItem(it) => {
-            (ORDERS, Frontend, Memory, Refused, Key(seller(it.item.as_ref().map(|item| item.seller_id))))
-        }
-        ReturnLine(_) => (ORDERS, Frontend, History, Runs, Inherent(ANONYMOUS)),
+    let (since, sender, effect, reads, on_full_disk, dedup) = match command {
+        RegisterItem(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Seller.owner(it.seller_id))),
+        ChangePrice(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Seller.owner(it.seller_id))),
+        UpdateUnits(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Seller.owner(it.seller_id))),
+        RemoveItem(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Seller.owner(it.seller_id))),
+        GiveFeedback(it) => (FIRST, Frontend, Write, Memory, Refused, Key(Buyer.owner(it.buyer_id))),
+        Reserve(it) => (FIRST, Frontend, Write, History, Runs, Inherent(Buyer.owner(it.buyer_id))),
+        CommitReservation(_) => (FIRST, Frontend, Write, History, Runs, Inherent(ANONYMOUS)),
+        ReleaseReservation(_) => (FIRST, Frontend, Write, History, Runs, Inherent(ANONYMOUS)),
+        ForgetSold(_) => (FIRST, Frontend, Chore, History, Runs, Inherent(ANONYMOUS)),
+        Sweep(_) => (FIRST, Frontend, Chore, History, Runs, Inherent(ANONYMOUS)),
+        ClaimKey(_) => (FIRST, Frontend, Write, Memory, Refused, Key(ANONYMOUS)),
+        EditItem(it) => (EDITS, Frontend, Write, Memory, Refused, Key(Seller.owner(it.seller_id))),
+        WithdrawItems(_) => (EDITS, Frontend, Write, Memory, Runs, Inherent(ANONYMOUS)),
+        RegisterDescribedItem(it) => (
+            ORDERS,
+            Frontend,
+            Write,
+            Memory,
+            Refused,
+            Key(seller(it.item.as_ref().map(|item| item.seller_id))),
+        ),
+        EditDescribedItem(it) => (
+            ORDERS,
+            Frontend,
+            Write,
+            Memory,
+            Refused,
+            Key(seller(it.item.as_ref().map(|item| item.seller_id))),
+        ),
+        ReturnLine(_) => (ORDERS, Frontend, Write, History, Runs, Inherent(ANONYMOUS)),
         ReserveQuoted(it) => {
             let buyer = it.reserve.as_ref().map_or(ANONYMOUS, |it| Buyer.owner(it.buyer_id));
-            (QUOTES, Frontend, History, Runs, Inherent(buyer))
+            (QUOTES, Frontend, Write, History, Runs, Inherent(buyer))
         }
-        AdoptCurrency(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
-        SuspendSeller(_) => (QUOTES, Operator, Memory, Runs, Inherent(ANONYMOUS)),
-        RetractFeedback(_) => (QUOTES, Frontend, Memory, Runs, Inherent(ANONYMOUS)),
+        AdoptCurrency(_) => (QUOTES, Frontend, Chore, Memory, Runs, Inherent(ANONYMOUS)),
+        SuspendSeller(_) => (QUOTES, Operator, Write, Memory, Runs, Inherent(ANONYMOUS)),
+        RetractFeedback(_) => (QUOTES, Frontend, Write, Memory, Runs, Inherent(ANONYMOUS)),
     };
-    CommandRow { since, sender, reads, on_full_disk, dedup }
+    CommandRow { since, sender, effect, reads, on_full_disk, dedup }
 }
 
 fn seller(id: Option<u64>) -> u64 {

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Call, Changes, CorruptRecord, History, HistoryRows, Lookup, Malformed, OnFullDisk, QueryRow, Reads,
-    Record, Sender, StateMachine, Summary, System, Timestamp, merge_by_key,
+    Call, Changes, CorruptRecord, Effect, History, HistoryRows, Lookup, Malformed, OnFullDisk, QueryRow,
+    Reads, Record, Sender, StateMachine, Summary, System, Timestamp, merge_by_key,
 };
 use agora_proto::common::{Code, Refusal};
 use agora_proto::v1::product::response::Body;
@@ -45,6 +45,11 @@ impl StateMachine for ProductDb {
         request::command(command).map(|_| ())
     }
 
+    fn is_write(command: &[u8]) -> bool {
+        let body = Command::peek(command).and_then(|it| it.body);
+        body.is_some_and(|body| command_row(&body).effect == Effect::Write)
+    }
+
     fn command_sender(command: &[u8]) -> Sender {
         Command::peek(command)
             .and_then(|it| it.body)
@@ -65,6 +70,7 @@ impl StateMachine for ProductDb {
             Ok(command) => command,
             Err(Malformed(why)) => return refused(Refusal::new(Code::MalformedRequest, why)),
         };
+        self.system.note(row.effect);
         // Before deduplication: the build that logged this may not have known the command, and recorded nothing.
         if let Err(refusal) = self.system.require(row.since) {
             return refused(refusal);

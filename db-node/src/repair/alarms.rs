@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agora_lineage::BRANCHES_MAX;
 use agora_proto::alarm::alarms_server::{Alarms, AlarmsServer};
 use agora_proto::alarm::{CopiesReply, ListReply, ListRequest};
 use tonic::{Request, Response, Status};
@@ -30,7 +31,10 @@ impl Alarms for Repairer {
         let directory = self.run.config.data_of(&self.name);
         let copies = tokio::task::spawn_blocking(move || agora_storage::copies_of(&directory)).await;
         let mut copies = copies.map_err(|_| Status::unavailable("this node is stopping"))?;
-        copies.iter_mut().filter(|copy| copy.is_in_use).for_each(|own| own.position = self.position());
+        copies
+            .iter_mut()
+            .filter(|copy| copy.is_in_use)
+            .for_each(|own| own.position = self.position(BRANCHES_MAX));
         Ok(Response::new(CopiesReply { copies }))
     }
 }

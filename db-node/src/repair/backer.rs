@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use agora_group::needed_bytes;
-use agora_identity::copies::supersedes;
+use agora_lineage::{compare, next_step};
 use agora_machine::{REPAIRS, repair_command};
 use agora_net::HostPort;
 use agora_proto::alarm::alarms_client::AlarmsClient;
@@ -20,7 +20,7 @@ use super::peers::TIMEOUT;
 use crate::args::Kind;
 use crate::member;
 
-const REQUEST_BYTES_MAX: usize = 4096;
+const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 impl Repairer {
     /// The service by which this node backs the repairs of others.
@@ -69,9 +69,9 @@ impl Repairer {
 
     /// Checks that the group does not need what the caller would set aside.
     fn check_data(&self, caller: &Request) -> Result<(), String> {
-        let own = self.group.position();
+        let own = self.group.trail().position();
         match &caller.position {
-            Some(theirs) if !supersedes(&own, theirs) => {
+            Some(theirs) if next_step(compare(&theirs.into(), &own)).is_needed() => {
                 Err(format!("lacking writes that {} has", caller.name))
             }
             None if caller.group == 0 && own.generation > 0 => {

@@ -4,12 +4,11 @@
 use std::time::{Duration, Instant};
 
 use agora_group::Remedy;
-use agora_identity::copies::{have_forked, may_delete};
+use agora_lineage::{Position, Step, compare, next_step};
 use agora_machine::GRANT_LASTS;
 use agora_proto::alarm::Kind as AlarmKind;
 use agora_proto::database::StatusRequest;
 use agora_proto::database::database_client::DatabaseClient;
-use agora_proto::repair::Position;
 use agora_storage::{Repair, position_of};
 use futures::future::{join_all, join3};
 use tokio::time::{sleep, timeout};
@@ -34,9 +33,9 @@ impl Repairer {
         let repairs = self.repairs.clone();
         let look = move || {
             repairs.iter().filter(|repair| !is_recent(repair)).for_each(Repair::forget);
-            Vec::from_iter(
-                repairs.into_iter().filter(Repair::has_old_data).map(|it| (position_of(&it.path), it)),
-            )
+            let position =
+                |it: &Repair| position_of(&it.path).as_ref().map_or_else(Position::unknown, Into::into);
+            Vec::from_iter(repairs.into_iter().filter(Repair::has_old_data).map(|it| (position(&it), it)))
         };
         let mut old = tokio::task::spawn_blocking(look).await.unwrap_or_default();
         // A member that has been ready on the new data has only restarted.
@@ -49,20 +48,15 @@ impl Repairer {
             tracing::info!("the repair is complete: the checksum equals the others'");
         }
         while !old.is_empty() {
-            let own = self.group.position();
-            let look = move || {
-                // An operator may have removed it.
-                old.retain(|(_, repair)| repair.has_old_data());
-                for (position, repair) in &mut old {
-                    position.take_if(|position| repair.keep_if(have_forked(position, &own)));
-                }
-                (old, own)
-            };
-            let Ok((left, own)) = tokio::task::spawn_blocking(look).await else { return };
+            // An operator may have removed it.
+            let look = move || Vec::from_iter(old.into_iter().filter(|(_, repair)| repair.has_old_data()));
+            let Ok(left) = tokio::task::spawn_blocking(look).await else { return };
             old = left;
-            let is_contained = |old: &Option<Position>| old.as_ref().is_some_and(|old| may_delete(old, &own));
+            // The tail of this node's log may yet be truncated, so only its state counts.
+            let own = self.group.trail().state();
+            let step = |old: &Position| next_step(compare(old, &own));
             let is_due =
-                |(old, repair): &mut (Option<Position>, Repair)| !is_recent(repair) && is_contained(old);
+                |(old, repair): &mut (Position, Repair)| !is_recent(repair) && step(old) == Step::GiveUp;
             if self.guard.is_confirmed() && old.iter_mut().any(is_due) {
                 self.until_equal().await;
                 for (_, repair) in Vec::from_iter(old.extract_if(.., is_due)) {
@@ -73,10 +67,8 @@ impl Repairer {
                     }
                 }
             }
-            let kept = old.iter().find(|(old, _)| self.guard.is_confirmed() && !is_contained(old));
-            *self.delay.lock() = kept.map(|(_, Repair { path, .. })| {
-                format!("it keeps {}, which may hold writes that its group lacks: delete that once you don't need it", path.display())
-            });
+            let kept = old.iter().find_map(|(old, repair)| why_kept(repair, step(old)));
+            *self.delay.lock() = kept.filter(|_| self.guard.is_confirmed());
             sleep(LOOK_INTERVAL).await;
         }
     }
@@ -159,6 +151,17 @@ impl Repairer {
             None => Err("too few of its peers have confirmed its checksum yet".into()),
         }
     }
+}
+
+/// `None` while the old data is only waiting for its day to end.
+fn why_kept(repair: &Repair, step: Step) -> Option<String> {
+    let which = match step {
+        Step::GiveUp => return None,
+        Step::SetAside if is_recent(repair) => return None,
+        Step::SetAside => "can't be compared with its group's data",
+        Step::Fenced | Step::GoOnFromIt | Step::Choose => "may hold writes that its group lacks",
+    };
+    Some(format!("it keeps {}, which {which}: delete that once you don't need it", repair.path.display()))
 }
 
 /// A sound peer's name, and its checksum with the position of that.

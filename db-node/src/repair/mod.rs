@@ -81,13 +81,12 @@ impl Repairer {
         Ok(repairer)
     }
 
-    /// Of the data that it runs on, or has failed to load.
-    fn position(&self) -> Option<Position> {
-        let status = self.group.protocol_status();
-        status
-            .protocol
-            .map(|_| Position { index: status.last, ..self.group.position() })
-            .or(self.stored.clone())
+    /// Of the data that it runs on, with up to this many branches, or of the data that it has failed to load.
+    fn position(&self, branches: usize) -> Option<Position> {
+        match self.group.protocol_status().protocol {
+            Some(_) => Some(self.group.trail().report(branches)),
+            None => self.stored.clone(),
+        }
     }
 
     async fn repair(&self) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agora_group::BRANCHES_NOTED;
 use agora_net::{Channel, HostPort};
 use agora_proto::repair::Request;
 use agora_proto::repair::repairs_client::RepairsClient;
@@ -54,7 +55,7 @@ impl Repairer {
 
     /// Says who this node is, for a new round.
     pub(super) fn request(&self, config: &ClusterConfig) -> Request {
-        let position = self.position();
+        let position = self.position(BRANCHES_NOTED);
         Request {
             cluster: config.cluster.clone(),
             database: self.kind.name().into(),

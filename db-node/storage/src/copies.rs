@@ -1,7 +1,8 @@
 //! A directory's position, and the other copies of its data that lie in it or beside it.
 //!
-//! The position has a file of its own, so that it can be read when the stores can't. It is never synced, so it may lag
-//! or be missing.
+//! The position has a file of its own, so that it can be read when the stores can't. While the node runs, the file lags
+//! and is not synced, so it shows only the least that the directory holds. A node that stops marks it as complete, and
+//! durably takes that back when it starts.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -14,18 +15,33 @@ use prost::Message;
 use crate::error::{StorageError, again};
 use crate::names::{LOCK, POSITION, REPAIRS, SCRATCH, is_hint};
 use crate::repairs::{MOVING, Repair, data, entries};
+use crate::sync::{sync_data, sync_directory};
 use crate::uncached;
 
-const POSITION_BYTES_MAX: usize = 2048;
+const POSITION_BYTES_MAX: usize = 16 << 10;
 /// Further copies of one member are not looked at.
 const COPIES_MAX: usize = 64;
 /// Deeper than any data directory. It ends cycles of symlinks.
 const DEPTH_MAX: usize = 8;
 
-pub(crate) fn write_position(directory: &Path, position: &Position) -> io::Result<()> {
+pub(crate) fn write_position(directory: &Path, position: &Position) -> io::Result<File> {
     let bytes = position.encode_length_delimited_to_vec();
     let file = File::options().write(true).create(true).truncate(false).open(directory.join(POSITION))?;
-    file.write_all_at(&[&bytes[..], &crc32fast::hash(&bytes).to_be_bytes()].concat(), 0)
+    file.write_all_at(&[&bytes[..], &crc32fast::hash(&bytes).to_be_bytes()].concat(), 0)?;
+    Ok(file)
+}
+
+pub(crate) fn replace_position(directory: &Path, position: &Position) -> Result<(), StorageError> {
+    if write_position(directory, position).and_then(|file| sync_data(&file)).is_ok() {
+        return Ok(());
+    }
+    // A directory opens without the file, so a bad or full disk need not stop the node here.
+    match fs::remove_file(directory.join(POSITION)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(StorageError::io(directory, "replace the position")(error))
+        }
+        _ => sync_directory(directory),
+    }
 }
 
 /// `None` if the file is missing or corrupt. Blocks.
@@ -115,7 +131,7 @@ mod tests {
     #[test]
     fn a_position_with_any_flipped_bit_or_cut_is_unknown() {
         let root = tempfile::tempdir().unwrap();
-        let position = Position { shop: 7, time: 1 << 40, member: Some(0), ..Position::default() };
+        let position = Position { shop: 7, generation: 1 << 40, member: Some(0), ..Position::default() };
         write_position(root.path(), &position).unwrap();
         let (path, good) = (root.path().join(POSITION), fs::read(root.path().join(POSITION)).unwrap());
         assert_eq!(position_of(root.path()), Some(position));
@@ -133,13 +149,14 @@ mod tests {
     fn copies_are_found_in_use_half_moved_set_aside_and_beside() {
         let root = tempfile::tempdir().unwrap();
         let places = ["n/repairs/moving", "n/repairs/5", "n.lost", "n.lost/repairs/6", "n-2"];
-        for (time, place) in (1..).zip(places.map(|it| root.path().join(it))) {
+        for (generation, place) in (1..).zip(places.map(|it| root.path().join(it))) {
             fs::create_dir_all(&place).unwrap();
-            write_position(&place, &Position { time, ..Position::default() }).unwrap();
+            write_position(&place, &Position { generation, ..Position::default() }).unwrap();
         }
         fs::create_dir(root.path().join("n.empty")).unwrap();
-        let found =
-            copies_of(&root.path().join("n")).into_iter().map(|it| (it.is_in_use, it.position.unwrap().time));
+        let found = copies_of(&root.path().join("n"))
+            .into_iter()
+            .map(|it| (it.is_in_use, it.position.unwrap().generation));
         assert_eq!(Vec::from_iter(found), [(true, 1), (false, 2), (false, 3), (false, 4)]);
     }
 }

@@ -13,7 +13,6 @@ use crate::names::{POSITION, REPAIRS, is_data};
 use crate::sync::sync_directory;
 
 pub(crate) const MOVING: &str = "moving";
-const KEEP: &str = "keep";
 
 /// A repair of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,16 +98,6 @@ impl Repair {
         });
         deleted.map_err(StorageError::io(&self.path, "delete the old data"))?;
         sync_directory(&self.path)
-    }
-
-    /// Whether the old data may never be deleted. `is_due` makes it so, since the evidence may not last.
-    pub fn keep_if(&self, is_due: bool) -> bool {
-        let mark = self.path.join(KEEP);
-        if is_due && !mark.exists() {
-            // The caller tries again.
-            let _ = fs::write(&mark, "");
-        }
-        is_due || mark.exists()
     }
 
     /// Removes the record, if the old data is gone. One that stays does no harm.

@@ -61,11 +61,16 @@ impl Member {
             self.out.push(Output::ProposalRefused { proposal, why });
             return;
         }
+        // The group knows the id only if this member has used it before, and was rolled back since.
+        if self.pending.offer(Arc::clone(&request), &self.log.tip().sequenced)
+            != crate::pending::Offered::Taken
+        {
+            self.out.push(Output::ProposalRefused { proposal, why: Refused::Unavailable });
+            return;
+        }
         self.proposals.sent += 1;
         self.proposals.undelivered.push_back(Arc::clone(&request));
-        self.proposals.unsent.push(Arc::clone(&request));
-        let offered = self.pending.offer(request, &self.log.tip().sequenced);
-        debug_assert_eq!(offered, crate::pending::Offered::Taken);
+        self.proposals.unsent.push(request);
         self.out.push(Output::Proposed { proposal, request: id });
     }
 

@@ -12,7 +12,7 @@
 //! | `network`, `snapshot` | outgoing RPCs; installing a snapshot |
 //! | `view`, `validate` | the current leader and quorums; validation of peer messages |
 //! | `state_machine`, `log`, `describe`, `rpc` | storage; lines for traces; typed requests over the links |
-//! | `wire`, `config`, `types`, `group_id`, `async_runtime` | encodings and definitions |
+//! | `wire`, `config`, `types`, `group_id`, `lineage`, `async_runtime` | encodings and definitions |
 //!
 //! Invariants:
 //!
@@ -28,6 +28,7 @@ mod election;
 #[cfg(any(test, fuzzing))]
 mod fuzz;
 mod group_id;
+mod lineage;
 mod log;
 mod maintenance;
 mod membership;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::membership::Peers;
-use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
+use agora_group_replica::recovery::{RecoveryError, Seed, open_copy, survivors_position};
 use agora_machine::Timestamp;
 use agora_proto::raft::AppliedPosition;
 use agora_proto::repair::Position;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::log::store::{LogStore, READ_BYTES};
 use crate::state_machine::StateMachineStore;
 use crate::types::{LeaderId, LogId, Member, Membership, NodeId, StoredMembership, Vote};
-use crate::{group_id, wire};
+use crate::{group_id, lineage, wire};
 
 /// Bootstraps a group from a survivor's data, and returns that data's position. `directories` are empty, and
 /// in member id order. Blocks.
@@ -33,25 +33,34 @@ pub async fn recover(
     let first = directories.first().ok_or_else(nothing)?;
     let log = LogStore::open(survivor.log()).map_err(RecoveryError::Log)?;
     let replica = open_copy(kind, survivor, first)?;
-    let known = replica.clock().trail.position();
     let machine = StateMachineStore::new(replica.clone(), log.clone(), watch::channel(0).0);
     let mut machine = machine.map_err(RecoveryError::Log)?;
     let (applied, _) = machine.applied_state().await.map_err(log_failed)?;
-    let mut next = applied.map_or(0, |id| id.index + 1);
-    loop {
-        let entries = log.read(next, u64::MAX, READ_BYTES).await.map_err(log_failed)?;
-        let Some(last) = entries.last() else { break };
-        next = last.log_id.index + 1;
-        let entries =
-            futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))).collect::<Vec<_>>());
-        machine.apply(entries).await.map_err(log_failed)?;
-    }
+    applied.inspect(|id| replica.trail().track(|tracker| tracker.locate(id.index, lineage::era(*id))));
+    log.recall_commit(replica.trail()).map_err(RecoveryError::Log)?;
+    replay(&log, &mut machine, log.committed().map_or(0, |id| id.index + 1)).await.map_err(log_failed)?;
+    let committed = replica.trail().position().applied;
+    replay(&log, &mut machine, u64::MAX).await.map_err(log_failed)?;
     drop(machine);
     let position = AppliedPosition::decode(&*replica.position().ok_or_else(nothing)?).map_err(log_failed)?;
     let applied = wire::log_id(position.log_id.ok_or_else(nothing)?);
+    let known = survivors_position(&replica, committed, lineage::era(applied));
     let seed = Seed::recovered(replica, applied.index, Timestamp(position.time_ms))?;
     bootstrap_in_term(applied.leader_id.term, &seed, members, directories).await?;
-    Ok(Position { era: Some(applied.leader_id.term), index: seed.index, ..known })
+    Ok(known)
+}
+
+/// Applies the entries below `end` that the state lacks.
+async fn replay(log: &LogStore, machine: &mut StateMachineStore, end: u64) -> std::io::Result<()> {
+    loop {
+        let next = machine.applied_state().await?.0.map_or(0, |id| id.index + 1);
+        let entries = log.read(next, end, READ_BYTES).await?;
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let entries = Vec::from_iter(entries.into_iter().map(|entry| Ok((entry, None))));
+        machine.apply(futures::stream::iter(entries)).await?;
+    }
 }
 
 /// Bootstraps a group from `seed`. `directories` are empty, and in member id order. Blocks.

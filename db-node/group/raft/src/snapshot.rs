@@ -55,12 +55,18 @@ impl SnapshotReceiver {
         validate::snapshot(vote, &meta, known)?;
         let _guard = self.installing.lock().await;
         tracing::info!(snapshot = %meta, "installing a snapshot");
+        // openraft declines a snapshot that ends before its commit index.
+        let later = meta.last_log_id.filter(|id| Some(*id) > self.log.committed());
         let load = move || {
             let loaded = self.replica.load(file.records()?);
             if let Err(ReplicaError::Storage(error)) = &loaded {
                 file.note_failure(error);
             }
-            loaded.map_err(|error| error.to_string())
+            let admitted = loaded.and_then(|state| match later {
+                Some(id) => self.replica.admit(&state, id.index).map(|()| state),
+                None => Ok(state),
+            });
+            admitted.map_err(|error| error.to_string())
         };
         let state = runtime::blocking(load).await.map_err(|error| error.to_string())??;
         // If openraft declines it, it must not be freed on openraft's task.

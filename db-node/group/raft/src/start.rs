@@ -7,7 +7,7 @@ use std::time::Duration;
 use agora_group_replica::handle::{Failure, GroupHandle};
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::membership::{AnotherPlace, MemberOptions, Peers};
-use agora_group_replica::peer::{Dial, Handshake, Lineage, Links, Notes, PeerService, Tcp, Timing};
+use agora_group_replica::peer::{Dial, Handshake, Links, Notes, PeerService, Stamps, Tcp, Timing};
 use agora_group_replica::replica::history::Alarm;
 use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::runtime;
@@ -216,8 +216,8 @@ pub struct Loaded {
     pub replica: Replica,
     /// The spool directory for incoming snapshots.
     pub scratch: PathBuf,
-    /// With the directory's lineage, unless the disk is simulated.
-    pub notes: Notes,
+    /// The directory's stamps.
+    pub stamps: Option<Stamps>,
     /// Whether a repair has set data aside.
     pub has_old_data: bool,
 }
@@ -231,14 +231,9 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
         let log = directory.log();
         let rules = LogBatch { meta: vec![kind.rules_meta()], ..LogBatch::default() };
         log.write(rules).and_then(|()| log.sync()).map_err(|error| log_failed(error.to_string()))?;
-        let notes = Notes::new(
-            Lineage::open(&log).map_err(|error| log_failed(error.to_string()))?,
-            replica.clock().trail.clone(),
-        );
+        let stamps = Some(Stamps::open(&log).map_err(|error| log_failed(error.to_string()))?);
         let log = LogStore::open(log).map_err(log_failed)?;
-        if let Some(noted) = replica.clock().trail.position().committed {
-            log.recall_commit(noted).map_err(log_failed)?;
-        }
+        log.recall_commit(replica.trail()).map_err(log_failed)?;
         let scratch = directory.scratch().map_err(|error| state_failed(error.into()))?;
         Ok(Loaded {
             disk: directory.disk().as_u128(),
@@ -246,7 +241,7 @@ async fn load(kind: MachineKind, directory: Directory) -> Result<Loaded, StartEr
             replica,
             scratch,
             path,
-            notes,
+            stamps,
             has_old_data: directory.has_old_data(),
         })
     });
@@ -263,6 +258,17 @@ pub(crate) async fn close_gap(mut log: LogStore, machine: &mut StateMachineStore
         Some(applied) => log.purge(applied).await,
         None => Ok(()),
     }
+}
+
+async fn follow_log(
+    log: &LogStore,
+    machine: &mut StateMachineStore,
+    replica: &Replica,
+) -> std::io::Result<()> {
+    log.report_to(replica.trail(), machine.applied_state().await?.0).await?;
+    let replica = replica.clone();
+    let unsealed = runtime::blocking(move || replica.unseal()).await;
+    unsealed.map_err(std::io::Error::other)?.map_err(std::io::Error::other)
 }
 
 /// Loads a member's data and joins the group. The caller must serve the returned service at the member's
@@ -305,7 +311,7 @@ async fn assemble(
     timing: Timing,
     calls_max: usize,
 ) -> Started {
-    let Loaded { path, disk, log, replica, scratch, notes, has_old_data } = loaded;
+    let Loaded { path, disk, log, replica, scratch, stamps, has_old_data } = loaded;
     let log_failed = |why| StartError::Log { directory: path.clone(), why };
     let (publish_applied, applied) = watch::channel(0);
     let mut machine =
@@ -317,6 +323,7 @@ async fn assemble(
     let (group, strangers) = (machine.group(), Arc::new(Strangers::to(&members, has_old_data)));
     let hooks = Box::new(SameGroup { own: machine.group(), strangers: Arc::clone(&strangers) });
     let protocol = replica.kind().raft_name;
+    let notes = Notes::new(stamps, replica.trail().clone());
     let handshake = Handshake { cluster: cluster.clone(), protocol, rules, me, hooks, notes };
     let links = Links::new(handshake, dial, timing, background.stop.clone());
     let config = config::openraft(&cluster, links.timers())
@@ -331,6 +338,7 @@ async fn assemble(
         removed: Arc::clone(&removed),
     };
     close_gap(log.clone(), &mut machine).await.map_err(|error| log_failed(error.to_string()))?;
+    follow_log(&log, &mut machine, &replica).await.map_err(|error| log_failed(error.to_string()))?;
     let raft = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine).await;
     let raft = raft.map_err(|error| log_failed(error.to_string()))?;
     let (view, follow) = View::new(me, raft.clone(), links.clone(), replica.clock().clone(), removed);
@@ -379,7 +387,8 @@ async fn assemble(
     };
     background.spawn(maintenance.run());
     let (noted, wal) = (links.clone(), log.clone());
-    background.spawn(async move { noted.notes().store_lineage(wal.writer()).await });
+    background.spawn(async move { noted.notes().store_stamps(wal.writer()).await });
+    background.spawn(handle.clone().commit_markers());
     let callers = TaskTracker::new();
     let reads = Reads::new(view.clone(), read_index.clone(), applied, replica.clone());
     let serve_commands = commands::run(view.clone(), proposer.clone(), commands, closing.clone());
@@ -401,7 +410,10 @@ async fn assemble(
     };
     let service = PeerService::new(links, service);
     let alarm = replica.alarm();
-    let sync = Box::new(move || replica.sync().map(drop));
+    let sync = Box::new(move || {
+        replica.seal();
+        replica.sync().map(drop)
+    });
     let Background { stop, tasks } = background;
     let (data, compacting) = (path, Arc::default());
     let running =

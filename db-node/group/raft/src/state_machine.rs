@@ -29,7 +29,7 @@ use crate::types::{
     LogId, NodeId, Responses, Snapshot, SnapshotData, SnapshotMeta, SnapshotState, StoredMembership,
     TypeConfig,
 };
-use crate::{group_id, wire};
+use crate::{group_id, lineage, wire};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachineStore>;
 
@@ -107,6 +107,7 @@ async fn blocking<T: Send + 'static>(
 /// `None` if the batch is too large for the async worker, or could block it.
 fn apply_inline(
     replica: &Replica,
+    entries: &[(agora_lineage::Entry, Timestamp)],
     commands: &[(Timestamp, Bytes)],
     position: &[u8],
 ) -> Option<io::Result<Vec<Bytes>>> {
@@ -116,7 +117,7 @@ fn apply_inline(
     }
     let locked = replica.lock_inline(each())?;
     // Unwind safety: a panic poisons the replica.
-    Some(match catch_unwind(AssertUnwindSafe(|| locked.apply(commands, position.to_vec()))) {
+    Some(match catch_unwind(AssertUnwindSafe(|| locked.apply(entries, commands, position.to_vec()))) {
         Ok(applied) => applied.map_err(io::Error::other),
         Err(_) => Err(io::Error::other("the state machine has panicked")),
     })
@@ -163,11 +164,12 @@ impl StateMachineStore {
     /// Applies entries as one batch, and responds once readers can see it.
     async fn apply_batch(&mut self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut commands: Vec<(Timestamp, Bytes)> = Vec::new();
-        let mut counts = Vec::new();
+        let (mut counts, mut recorded) = (Vec::new(), Vec::new());
         for (entry, responder) in entries {
             let before = commands.len();
             self.progress.applied = Some(entry.log_id);
             agora_runtime::recorder::local(Duration::ZERO, || crate::describe::commit(&entry));
+            let summary = lineage::entry(self.replica.trail(), &entry);
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(batch) => {
@@ -187,18 +189,12 @@ impl StateMachineStore {
                 }
             }
             counts.push((commands.len() - before, responder));
-        }
-        if let Some(pb::LogId { term, node, index }) = self.progress.applied.map(wire::log_id_to_pb) {
-            self.replica.clock().trail.commit(agora_proto::repair::EntryId {
-                index,
-                era: term,
-                leader: node,
-            });
+            recorded.push((summary, Timestamp(self.progress.time_ms)));
         }
         let (replica, position) = (self.replica.clone(), self.progress.encode());
-        let responses = match apply_inline(&replica, &commands, &position) {
+        let responses = match apply_inline(&replica, &recorded, &commands, &position) {
             Some(responses) => responses?,
-            None => blocking(move || replica.apply(&commands, position)).await?,
+            None => blocking(move || replica.lock().apply(&recorded, &commands, position)).await?,
         };
         let mut responses = responses.into_iter();
         self.publish();
@@ -255,6 +251,8 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
         let progress = Progress::of(meta, &snapshot.position).map_err(io::Error::other)?;
         let replica = self.replica.clone();
         blocking(move || install(&replica, snapshot)).await?;
+        let trail = self.replica.trail();
+        progress.applied.inspect(|id| trail.track(|tracker| tracker.locate(id.index, lineage::era(*id))));
         self.progress = progress;
         self.has_snapshot.store(true, Ordering::Relaxed);
         self.publish();

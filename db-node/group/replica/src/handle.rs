@@ -2,24 +2,28 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use agora_machine::{Malformed, Summary};
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 
 use crate::alarms::Alarms;
+use crate::branches;
 use crate::diagnostics::Diagnostics;
 use crate::log_clock::{LogClock, ShopView};
 use crate::machine::FrozenState;
+use crate::markers::Markers;
 use crate::membership::{Changed, Members, MembershipChange};
 use crate::news::{News, NewsFollower};
+use crate::peer::Notes;
 use crate::retention::Retention;
 use crate::runtime;
 use crate::snapshot::Progress;
 use crate::status::{GroupStatus, Protocol, Publisher};
+use crate::trail::Trail;
 
 /// Pending checksum requests. They run one at a time, because each scans the whole state on a blocking thread
 /// that applying may need.
@@ -75,20 +79,37 @@ pub struct Query {
 }
 
 /// The future response to a command or query. Dropping it may cancel the call.
-#[derive(Debug)]
 #[must_use = "dropping it may cancel the call"]
 pub struct Answer {
     answered: oneshot::Receiver<Result<Bytes, Failure>>,
     /// The failure to report if the group stops without responding.
     if_stopped: fn(String) -> Failure,
+    /// Set for a client's command, whose response must wait while a marker is due.
+    gate: Option<Arc<Gate>>,
+    held: Option<BoxFuture<'static, Result<Bytes, Failure>>>,
+}
+
+struct Gate {
+    markers: Markers,
+    clock: LogClock,
 }
 
 impl Answer {
+    fn new(answered: oneshot::Receiver<Result<Bytes, Failure>>, if_stopped: fn(String) -> Failure) -> Self {
+        Answer { answered, if_stopped, gate: None, held: None }
+    }
+
     fn failed(failure: Failure) -> Self {
         let (answer, answered) = oneshot::channel();
         // Cannot fail: the receiver is still in scope.
         let _ = answer.send(Err(failure));
-        Answer { answered, if_stopped: Failure::Unavailable }
+        Answer::new(answered, Failure::Unavailable)
+    }
+}
+
+impl std::fmt::Debug for Answer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Answer")
     }
 }
 
@@ -96,10 +117,19 @@ impl Future for Answer {
     type Output = Result<Bytes, Failure>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let answered = Pin::new(&mut self.answered).poll(context);
-        answered.map(|answered| {
-            answered.unwrap_or_else(|_| Err((self.if_stopped)("this node is stopping".into())))
-        })
+        if let Some(held) = &mut self.held {
+            return held.poll_unpin(context);
+        }
+        let answered = ready!(self.answered.poll_unpin(context));
+        let response = answered.unwrap_or_else(|_| Err((self.if_stopped)("this node is stopping".into())))?;
+        let is_closed =
+            |gate: &Arc<Gate>| gate.markers.is_due() && branches::are_supported(gate.clock.system());
+        let Some(gate) = self.gate.take().filter(is_closed) else { return Poll::Ready(Ok(response)) };
+        let held = gate.markers.until_committed().map(|is_committed| match is_committed {
+            true => Ok(response),
+            false => Err(Failure::OutcomeUnknown("this node has lost its quorum".into())),
+        });
+        self.held.insert(held.boxed()).poll_unpin(context)
     }
 }
 
@@ -170,6 +200,9 @@ pub struct GroupHandle {
     retention: Retention,
     incoming: Progress,
     clock: LogClock,
+    trail: Trail,
+    /// `None` for a handle that no protocol serves.
+    gate: Option<Arc<Gate>>,
     news: News,
     snapshot: Option<TakeSnapshot>,
     resize: Option<Arc<dyn Resize>>,
@@ -201,6 +234,8 @@ impl GroupHandle {
             retention: Retention::default(),
             incoming: Progress::default(),
             clock: LogClock::default(),
+            trail: Trail::default(),
+            gate: None,
             news: News::default(),
             snapshot: None,
             resize: None,
@@ -231,10 +266,20 @@ impl GroupHandle {
         self.log.as_ref().ok_or("it has not loaded its log")?.read_log(from, count).await
     }
 
-    /// Shares the alarms, the retention and the progress of a snapshot with the protocol.
+    /// Shares the alarms, the retention, the progress of a snapshot and the trail with the protocol, which must then run
+    /// [`GroupHandle::commit_markers`].
     pub fn with_controls(self, publisher: &Publisher) -> Self {
         let (retention, incoming) = (publisher.retention.clone(), publisher.snapshot.clone());
-        GroupHandle { alarms: publisher.alarms().clone(), retention, incoming, ..self }
+        let Notes { alarms, trail, markers, .. } = publisher.notes();
+        let gate = Some(Arc::new(Gate { markers: markers.clone(), clock: self.clock() }));
+        GroupHandle { alarms: alarms.clone(), trail: trail.clone(), gate, retention, incoming, ..self }
+    }
+
+    /// Begins a branch of the log whenever one is due, until it is dropped.
+    pub async fn commit_markers(self) {
+        if let Some(gate) = &self.gate {
+            gate.markers.run(|| self.system(), |marker| self.execute_unchecked(marker)).await;
+        }
     }
 
     /// While the member receives or installs a snapshot, a count of bytes that grows as it advances.
@@ -292,9 +337,9 @@ impl GroupHandle {
         self.clock.clone()
     }
 
-    /// Which writes this node has applied.
-    pub fn position(&self) -> agora_proto::repair::Position {
-        self.clock.trail.position()
+    /// What this node knows about its own copy.
+    pub fn trail(&self) -> &Trail {
+        &self.trail
     }
 
     pub fn is_stopped(&self) -> bool {
@@ -329,7 +374,7 @@ impl GroupHandle {
         }
         let (answer, answered) = oneshot::channel();
         let taken = self.commands.try_send(Command { command, answer });
-        taken.map_or_else(refused, |()| Answer { answered, if_stopped: Failure::OutcomeUnknown })
+        taken.map_or_else(refused, |()| Answer::new(answered, Failure::OutcomeUnknown))
     }
 
     /// Submits a command at once. The future yields the state machine's response when the command is durable
@@ -339,7 +384,7 @@ impl GroupHandle {
             return Answer::failed(Failure::Unavailable(why));
         }
         match (self.check)(&command) {
-            Ok(()) => self.execute_unchecked(command),
+            Ok(()) => Answer { gate: self.gate.clone(), ..self.execute_unchecked(command) },
             Err(malformed) => Answer::failed(Failure::Malformed(malformed.0)),
         }
     }
@@ -357,7 +402,7 @@ impl GroupHandle {
     pub fn query_unchecked(&self, query: Bytes) -> Answer {
         let (answer, answered) = oneshot::channel();
         let taken = self.queries.try_send(Query { query, answer });
-        taken.map_or_else(refused, |()| Answer { answered, if_stopped: Failure::Unavailable })
+        taken.map_or_else(refused, |()| Answer::new(answered, Failure::Unavailable))
     }
 
     pub fn alarms(&self) -> &Alarms {

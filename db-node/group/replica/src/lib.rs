@@ -6,21 +6,24 @@
 //! |---|---|
 //! | `recovery`, `reporter` | the first state of a new group; a member's report in the log |
 //! | `replica` | the state machine in memory, with its stores |
-//! | `handle` | the interface of a group |
+//! | `handle`, `markers` | the interface of a group; when it begins a branch of its log |
 //! | `status`, `diagnostics`, `membership`, `retention` | what a member publishes; member lists; how much log it keeps |
 //! | `pacer` | when a batch of calls starts |
 //! | `snapshot`, `peer`, `wal` | snapshot transfer; links between members; the WAL's writer |
-//! | `machine`, `log_clock` | any state machine behind one type; log time |
+//! | `trail`, `log_clock` | what a member knows about its own copy; log time |
+//! | `machine`, `branches` | any state machine behind one type; the rows with its log's branches |
 //! | `alarms`, `news`, `lists` | conditions that need an operator; hints for callers that wait; limits on the lists in a message |
 //! | `runtime` | the seam for deterministic simulation |
 #![allow(missing_docs)]
 
 pub mod alarms;
+mod branches;
 pub mod diagnostics;
 pub mod handle;
 pub mod lists;
 pub mod log_clock;
 pub mod machine;
+mod markers;
 pub mod membership;
 pub mod news;
 pub mod pacer;

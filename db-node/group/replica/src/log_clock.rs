@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::machine::AnyMachine;
-use crate::trail::Trail;
 
 /// A group's settings and what it knows about its shop, at one log position.
 pub type ShopView = (Arc<ClusterState>, Arc<shop::State>);
@@ -47,7 +46,6 @@ impl TimeBase {
 pub struct LogClock {
     seen: Arc<Mutex<Option<Seen>>>,
     pub(crate) shop: watch::Sender<ShopView>,
-    pub trail: Trail,
 }
 
 #[derive(Debug)]
@@ -66,10 +64,6 @@ impl Seen {
 }
 
 impl LogClock {
-    pub(crate) fn new(trail: Trail) -> LogClock {
-        LogClock { trail, ..LogClock::default() }
-    }
-
     /// Notes the system tables after a change of the state. A machine without them goes by wall time.
     pub(crate) fn observe(&self, machine: &dyn AnyMachine) {
         let Some(system) = machine.system() else { return };

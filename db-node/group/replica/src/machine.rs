@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use agora_machine::{
-    Changes, CorruptRecord, History, HistoryRows, Malformed, Record, StateMachine, Summary, TableId,
-    Timestamp,
+    Changes, CorruptRecord, History, HistoryRows, LINEAGE, Malformed, Record, StateMachine, Summary, System,
+    TableId, Timestamp,
 };
 use agora_proto::shop;
 use bytes::Bytes;
+
+use crate::branches::Branches;
 
 /// Builds a state machine from its records.
 type Load = fn(&mut dyn Iterator<Item = Record>, &History) -> Result<Box<dyn AnyMachine>, CorruptRecord>;
@@ -18,6 +20,7 @@ pub struct MachineKind {
     /// See [`StateMachine::RULES`].
     pub rules: u32,
     pub check: fn(&[u8]) -> Result<(), Malformed>,
+    pub is_write: fn(&[u8]) -> bool,
     pub(crate) load: Load,
     /// What a Raft member's handshake gives as its protocol.
     pub raft_name: &'static str,
@@ -30,7 +33,8 @@ impl MachineKind {
         MachineKind {
             rules: M::RULES,
             check: M::check,
-            load: |records, history| Ok(Box::new(M::load_with(records, history)?)),
+            is_write: M::is_write,
+            load: |records, history| Ok(Box::new(WithBranches::<M>::load(records, history)?)),
             raft_name: "raft",
         }
     }
@@ -47,8 +51,44 @@ impl MachineKind {
     }
 }
 
-/// The dyn-compatible part of [`StateMachine`].
+/// A state machine, and the branches of the log that has led to its state.
+#[derive(Clone, Default)]
+pub(crate) struct WithBranches<M> {
+    pub(crate) machine: M,
+    pub(crate) branches: Branches,
+}
+
+impl<M: StateMachine> WithBranches<M> {
+    fn load(records: &mut dyn Iterator<Item = Record>, history: &History) -> Result<Self, CorruptRecord> {
+        let mut rows = Vec::new();
+        let others = records.filter_map(|record| match record.table() {
+            Ok(LINEAGE) => {
+                rows.push(record);
+                None
+            }
+            _ => Some(record),
+        });
+        let machine = M::load_with(others, history)?;
+        let branches = match Branches::load(&rows)? {
+            Some(branches) => branches,
+            // A machine with cluster versions may share its group with builds that record no branches.
+            None if machine.system().is_some() => Branches::unrecorded(has_user_data(&machine)),
+            None => Branches::default(),
+        };
+        Ok(WithBranches { machine, branches })
+    }
+}
+
+/// The system tables sort after all others.
+fn has_user_data(machine: &impl StateMachine) -> bool {
+    machine.records().next().is_some_and(|record| !record.table().is_ok_and(System::owns))
+}
+
+/// The dyn-compatible part of [`StateMachine`], with the branches.
 pub(crate) trait AnyMachine: FrozenState {
+    fn branches(&self) -> &Branches;
+    fn branches_mut(&mut self) -> &mut Branches;
+    fn has_user_data(&self) -> bool;
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes>;
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed>;
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes>;
@@ -68,42 +108,53 @@ pub(crate) trait AnyMachine: FrozenState {
     fn frozen(&self) -> Arc<dyn FrozenState>;
 }
 
-impl<M: StateMachine> AnyMachine for M {
+impl<M: StateMachine> AnyMachine for WithBranches<M> {
+    fn branches(&self) -> &Branches {
+        &self.branches
+    }
+    fn branches_mut(&mut self) -> &mut Branches {
+        &mut self.branches
+    }
+    fn has_user_data(&self) -> bool {
+        has_user_data(&self.machine)
+    }
     fn apply_all(&mut self, commands: &[(Timestamp, Bytes)]) -> Vec<Bytes> {
-        StateMachine::apply_all(self, commands)
+        self.machine.apply_all(commands)
     }
     fn query(&self, local_now: Timestamp, query: &[u8]) -> Result<Bytes, Malformed> {
-        StateMachine::query(self, local_now, query)
+        self.machine.query(local_now, query)
     }
     fn maintenance(&self, local_now: Timestamp) -> Option<Bytes> {
-        StateMachine::maintenance(self, local_now)
+        self.machine.maintenance(local_now)
     }
     fn news(&self) -> &[u64] {
-        StateMachine::news(self)
+        self.machine.news()
     }
     fn take_changes(&mut self) -> Changes {
-        StateMachine::take_changes(self)
+        let mut changes = self.machine.take_changes();
+        self.branches.take_changes(&mut changes);
+        changes
     }
     fn system(&self) -> Option<Summary> {
-        StateMachine::system(self)
+        self.machine.system()
     }
     fn shop(&self) -> Option<&Arc<shop::State>> {
-        StateMachine::shop(self)
+        self.machine.shop()
     }
     fn live_records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        StateMachine::live_records(self)
+        Box::new(self.machine.live_records().chain(self.branches.records()))
     }
     fn history_rows(&mut self) -> Vec<&mut HistoryRows> {
-        StateMachine::history_rows(self)
+        self.machine.history_rows()
     }
     fn command_reads_history(&self, command: &[u8]) -> bool {
-        StateMachine::command_reads_history(self, command)
+        self.machine.command_reads_history(command)
     }
     fn is_long(&self, query: &[u8]) -> bool {
-        StateMachine::is_long(self, query)
+        self.machine.is_long(query)
     }
     fn is_premature(&self, query: &[u8]) -> bool {
-        StateMachine::is_premature(self, query)
+        self.machine.is_premature(query)
     }
 
     fn cloned(&self) -> Box<dyn AnyMachine> {
@@ -147,15 +198,15 @@ pub trait FrozenState: Send + Sync {
     }
 }
 
-impl<M: StateMachine> FrozenState for M {
+impl<M: StateMachine> FrozenState for WithBranches<M> {
     fn records(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        StateMachine::records(self)
+        Box::new(self.machine.records().chain(self.branches.records()))
     }
     fn table(&self, id: TableId) -> Box<dyn Iterator<Item = Record> + '_> {
-        StateMachine::table(self, id)
+        self.machine.table(id)
     }
     fn indexes(&self) -> Box<dyn Iterator<Item = Record> + '_> {
-        StateMachine::indexes(self)
+        self.machine.indexes()
     }
 }
 
@@ -211,7 +262,9 @@ mod tests {
 
     #[test]
     fn equal_records_with_different_indexes_have_different_checksums() {
-        assert_eq!(Indexed("1").checksum(), Indexed("1").checksum());
-        assert_ne!(Indexed("1").checksum(), Indexed("2").checksum());
+        let checksum =
+            |word| WithBranches { machine: Indexed(word), branches: Branches::default() }.checksum();
+        assert_eq!(checksum("1"), checksum("1"));
+        assert_ne!(checksum("1"), checksum("2"));
     }
 }

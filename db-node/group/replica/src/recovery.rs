@@ -7,12 +7,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use agora_lineage::{BRANCHES_MAX, Era, Point};
 use agora_machine::{StateMachine, Summary, Timestamp, raise_id_floor};
 use agora_proto::repair::Position;
 use agora_storage::{Directory, LogBatch, StateStore, StorageError};
 use bytes::Bytes;
 
-use crate::machine::{FrozenState, MachineKind};
+use crate::branches::{self, Branches};
+use crate::machine::{FrozenState, MachineKind, WithBranches};
 use crate::replica::{Replica, ReplicaError};
 
 /// Why a group can't be recovered or restored.
@@ -52,11 +54,16 @@ impl Seed {
     pub fn new<M: StateMachine>(mut state: M) -> Seed {
         let time = state.log_time();
         state.apply(time, &id_floor_command(state.system()));
+        let index = 1;
+        let branches = match branches::are_supported(state.system()) {
+            true => Branches::restored(index, time),
+            false => Branches::default(),
+        };
         Seed {
-            state: Arc::new(state),
+            state: Arc::new(WithBranches { machine: state, branches }),
             kind: MachineKind::of::<M>(),
             time,
-            index: 1,
+            index,
             position: Position::default(),
         }
     }
@@ -66,7 +73,7 @@ impl Seed {
         let system = replica.clock().system();
         let time = system.as_ref().map_or(time, |system| system.time.max(time));
         replica.apply(&[(time, id_floor_command(system))], replica.position().unwrap_or_default())?;
-        let position = Position { group: 0, committed: None, ..replica.clock().trail.position() };
+        let position = Position { group: 0, committed: None, ..replica.trail().for_file() };
         Ok(Seed { kind: replica.kind(), state: replica.into_state(), time, index: index.max(1), position })
     }
 
@@ -102,6 +109,13 @@ pub fn open_copy(kind: MachineKind, survivor: &Directory, to: &Directory) -> Res
     }
     survivor.state().noted_position().inspect(|position| to.state().note_position(position));
     Ok(Replica::open(kind, to.state())?)
+}
+
+/// The position of a survivor whose whole log `replica` has applied. Only the entries up to `committed` count as applied,
+/// since a tail that a later era has overruled is no sign of a fork. `era` ranks its log in an election.
+pub fn survivors_position(replica: &Replica, committed: Option<Point>, era: Era) -> Position {
+    let rank = Some(agora_proto::lineage::Era { number: era.number, leader: era.leader });
+    Position { applied: committed.map(Into::into), rank, ..replica.trail().report(BRANCHES_MAX) }
 }
 
 /// 2025-01-01. Counting from there keeps ids within a spreadsheet's 15 digits for 31 years.

@@ -55,7 +55,7 @@ impl Reporter {
                 sleep(POLL).await;
                 continue;
             };
-            clock.trail.claim(group.members().group, self.member);
+            group.trail().claim(group.members().group, self.member);
             let unreachable =
                 Vec::from_iter(group.diagnostics().unreachable.iter().map(|(id, _)| *id as u64));
             let absent = for_the_absent(&report, &system.cluster, &unreachable);

@@ -16,6 +16,7 @@ pub trait Simulator {
     fn spawn(&self, task: BoxFuture<'static, ()>);
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
     fn random_below(&self, limit: Duration) -> Duration;
+    fn random_id(&self) -> u128;
     fn clock_ms(&self) -> u64;
 }
 
@@ -123,6 +124,15 @@ pub fn random_below(limit: Duration) -> Duration {
     match SIMULATOR.get() {
         Some(simulator) => simulator.random_below(limit),
         None => rand::Rng::random_range(&mut rand::rng(), Duration::ZERO..limit),
+    }
+}
+
+/// A number that was never drawn before. It comes from the kernel, because the state of a generator in this process would be
+/// rolled back with a virtual machine's memory.
+pub(crate) fn random_id() -> u128 {
+    match SIMULATOR.get() {
+        Some(simulator) => simulator.random_id(),
+        None => rand::Rng::random(&mut rand::TryRngCore::unwrap_err(rand::rngs::OsRng)),
     }
 }
 

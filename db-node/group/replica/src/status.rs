@@ -6,16 +6,15 @@ use agora_net::HostPort;
 use agora_proto::alarm::Kind;
 use tokio::sync::watch;
 
-use crate::alarms::Alarms;
 use crate::diagnostics::{Diagnostics, Era};
 use crate::log_clock::LogClock;
 use crate::membership::RaftMember;
-use crate::peer::Links;
+use crate::peer::{Links, Notes};
 use crate::retention::Retention;
 use crate::snapshot::{Progress, needed_bytes};
 
-const OLD_COPY: &str = "its data directory is an old copy, or lacks writes that a peer has acknowledged, so it takes \
-     no part in its group";
+const OLD_COPY: &str = "its data directory is an old copy, or is not known to be on the same branch as its peers', so it \
+     takes no part in its group";
 
 /// A node's view of its group. Positions are slots or log indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,8 +131,8 @@ impl Publisher {
         self.status.subscribe()
     }
 
-    pub(crate) fn alarms(&self) -> &Alarms {
-        &self.links.notes().alarms
+    pub(crate) fn notes(&self) -> &Notes {
+        self.links.notes()
     }
 
     pub(crate) fn diagnostics(&self) -> watch::Receiver<Diagnostics> {
@@ -148,7 +147,7 @@ impl Publisher {
     pub fn publish(&self, mut status: GroupStatus, quorum: Quorum) {
         let (notes, refusal) = (self.links.notes(), self.snapshot_refusal());
         notes.update(status.applied, self.retention.snapshot_bytes());
-        notes.alarms.set_from_replication(Kind::Damaged, notes.is_old_copy().then(|| OLD_COPY.into()));
+        notes.alarms.set_from_replication(Kind::Damaged, notes.trail.has_left().then(|| OLD_COPY.into()));
         let generation = Generation(self.clock.system().map_or(0, |system| system.cluster.id_floor));
         notes
             .alarms

@@ -7,6 +7,8 @@ use agora_broadcast::{Delivery, Epoch, Slot};
 use agora_group_replica::handle::Failure;
 use agora_group_replica::replica::{Applying, Replica, ReplicaError};
 use agora_group_replica::snapshot::SnapshotFile;
+use agora_group_replica::trail::Trail;
+use agora_lineage::Entry;
 use agora_machine::Timestamp;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -15,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use crate::applied::Applied;
 use crate::fatal::Fatal;
 use crate::pending::{Responders, fail_all};
-use crate::position;
+use crate::{lineage, position};
 
 /// A full backlog blocks the driver, so the group commits no faster than it applies. It is large enough that
 /// heartbeats go on while a command waits for the history store.
@@ -73,7 +75,7 @@ fn run(
         let mut batch = Batch::after(applied.slot());
         let mut next = Some(first);
         while let Some(Job::Apply { delivery, responders, .. }) = next {
-            batch.add(&delivery, responders);
+            batch.add(replica.trail(), &delivery, responders);
             let takes_more = batch.commands.len() < BATCH_COMMANDS && replica.awaited() != Some(batch.slot.0);
             next = if takes_more { jobs.try_recv().ok() } else { None };
         }
@@ -92,6 +94,7 @@ pub(crate) struct Batch {
     slot: Slot,
     /// The epoch that assigned the last slot.
     epoch: Option<Epoch>,
+    entries: Vec<(Entry, Timestamp)>,
     commands: Vec<(Timestamp, Bytes)>,
     /// Each local request's offset in `commands`, and its responders.
     responders: Vec<(usize, Responders)>,
@@ -99,10 +102,10 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn after(slot: Slot) -> Self {
-        Batch { slot, epoch: None, commands: Vec::new(), responders: Vec::new() }
+        Batch { slot, epoch: None, entries: Vec::new(), commands: Vec::new(), responders: Vec::new() }
     }
 
-    pub(crate) fn add(&mut self, delivery: &Delivery, responders: SlotResponders) {
+    pub(crate) fn add(&mut self, trail: &Trail, delivery: &Delivery, responders: SlotResponders) {
         if delivery.slot <= self.slot {
             // A snapshot covered this slot, so its responses are unknown.
             let unknown = Failure::OutcomeUnknown("this node caught up from a snapshot".into());
@@ -116,13 +119,13 @@ impl Batch {
             }
             self.commands.extend(request.commands.iter().map(|command| (time, command.clone())));
         }
+        self.entries.push((lineage::delivered(trail, delivery), time));
         (self.slot, self.epoch) = (delivery.slot, Some(delivery.epoch));
     }
 
     pub(crate) fn apply(self, replica: Applying<'_>, applied: &Applied) -> Result<(), ReplicaError> {
         let Some(epoch) = self.epoch else { return Ok(()) };
-        replica.trail().commit(position::entry_id(self.slot, epoch));
-        let responses = replica.apply(&self.commands, position::of(self.slot, epoch))?;
+        let responses = replica.apply(&self.entries, &self.commands, position::of(self.slot, epoch))?;
         applied.advance(self.slot);
         for (start, responders) in self.responders {
             for (answer, response) in responders.into_iter().zip(responses.iter().skip(start)) {
@@ -149,12 +152,16 @@ fn install(
         Ok(records) => records,
         Err(error) => return Ok(Err(error)),
     };
-    let installed = replica.try_install(records, position::of(slot, epoch));
+    let installed = replica.load(records).and_then(|state| {
+        replica.admit(&state, slot.0)?;
+        replica.install_loaded(state, position::of(slot, epoch))
+    });
     if let Err(ReplicaError::Storage(error)) = &installed {
         file.note_failure(error);
     }
     match installed {
         Ok(()) => {
+            lineage::locate(replica.trail(), slot, epoch);
             applied.advance(slot);
             Ok(Ok(()))
         }

@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::applied::Applied;
 use crate::applier::{BACKLOG_BYTES, Job, backlog_bytes};
-use crate::describe;
 use crate::event::Event;
 use crate::inline::{Inline, Poisoned};
 use crate::intake::{Commands, Queries};
@@ -33,6 +32,7 @@ use crate::pending::{Pending, fail_all};
 use crate::persist::{Persist, Wal, WriteBuffer};
 use crate::reader::ReadJob;
 use crate::status_report::StatusReport;
+use crate::{describe, lineage};
 
 /// Keeps peers from starving clients and timers.
 const EVENTS_PER_ITERATION: usize = 512;
@@ -131,6 +131,9 @@ impl Driver {
             if self.is_removed {
                 // No further slot will arrive.
                 self.pending.abandon(REMOVED);
+            }
+            if self.pending.is_rolled_back() {
+                self.sinks.log.trail.leave();
             }
             self.pending.release_if_cut_off(self.member.is_cut_off(), self.timers.heartbeat);
             self.note_finished_batches();
@@ -299,7 +302,7 @@ impl Driver {
         self.request_pacer.start(now, commands.len());
         self.last_proposal += 1;
         let proposal = ProposalId(self.last_proposal);
-        self.pending.propose(proposal, responders);
+        self.pending.propose(proposal, commands.clone(), responders);
         self.step(Input::Propose { proposal, commands });
     }
 
@@ -331,6 +334,12 @@ impl Driver {
     /// Executes the protocol's outputs in order.
     async fn execute_outputs(&mut self) -> Result<(), WorkerExited> {
         let mut outputs = std::mem::take(&mut self.outputs);
+        // A slot may be sent before it is stored, and the trail must see it before any peer does.
+        for output in &outputs {
+            if let Output::Persist { writes, .. } = output {
+                writes.iter().for_each(|write| lineage::note_write(&self.sinks.log.trail, write));
+            }
+        }
         for output in outputs.drain(..) {
             match output {
                 Output::Send { to, message } => self.sinks.outbox.send(to, &message),

@@ -73,7 +73,7 @@ impl Harness {
         let member = Member::new(Config::new(ME, 3), durable, clock.now());
         let (commands, queries) = (Commands::new(commands), Queries::new(queries));
         let inputs = Inputs { events, commands, queries, state_durable, retention: Retention::default() };
-        let log = Wal::new(Arc::new(writer), Fatal::new().0);
+        let log = Wal::new(Arc::new(writer), Default::default(), Fatal::new().0);
         let tracker = Tracker::new(view, None, &member);
         let sinks = Sinks { log, applier, readers, inline: None, outbox, snapshots, status, tracker };
         let pending = Pending::new(ME, INCARNATION);

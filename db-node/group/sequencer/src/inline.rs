@@ -47,7 +47,7 @@ impl Inline {
             return Ok(Some((delivery, responders)));
         };
         let mut batch = Batch::after(self.applied.slot());
-        batch.add(&delivery, responders);
+        batch.add(self.replica.trail(), &delivery, responders);
         match self.fatal.guard("applying", || batch.apply(locked, &self.applied)) {
             Some(Ok(())) => Ok(None),
             Some(Err(error)) => {

@@ -7,6 +7,7 @@
 //! | `start`, `running` | starting, supervising and stopping a member |
 //! | `intake`, `pending` | queued calls; requests in flight |
 //! | `persist`, `records`, `restore` | writing, encoding and replaying the WAL |
+//! | `lineage` | slots, as the record of the log's branches sees them |
 //! | `applier`, `reader`, `inline` | threads that apply slots and answer queries; the fast path past them |
 //! | `state_sync`, `maintenance` | periodic fsync of the state; maintenance commands |
 //! | `inbox`, `outbox`, `wire`, `describe` | messages, their encoding, and their lines in traces |
@@ -36,6 +37,7 @@ mod handshake;
 mod inbox;
 mod inline;
 mod intake;
+mod lineage;
 mod maintenance;
 mod membership;
 mod outbox;

@@ -18,6 +18,7 @@ pub(crate) type Responders = Vec<oneshot::Sender<Result<Bytes, Failure>>>;
 
 struct Sent {
     at: Instant,
+    commands: Vec<Bytes>,
     responders: Responders,
 }
 
@@ -25,18 +26,30 @@ struct Sent {
 pub(crate) struct Pending {
     me: MemberId,
     incarnation: Incarnation,
-    proposals: HashMap<ProposalId, Responders>,
+    proposals: HashMap<ProposalId, (Vec<Bytes>, Responders)>,
     /// By local sequence number: they are delivered in this order.
     requests: BTreeMap<u64, Sent>,
     /// Of the last delivered request.
     latency: Duration,
     cut_off_since: Option<Instant>,
+    /// The local sequence number of the last request of this incarnation.
+    last_sent: Option<u64>,
+    is_rolled_back: bool,
 }
 
 impl Pending {
     pub(crate) fn new(me: MemberId, incarnation: Incarnation) -> Self {
         let (proposals, requests) = (HashMap::new(), BTreeMap::new());
-        Pending { me, incarnation, proposals, requests, latency: Duration::ZERO, cut_off_since: None }
+        Pending {
+            me,
+            incarnation,
+            proposals,
+            requests,
+            latency: Duration::ZERO,
+            cut_off_since: None,
+            last_sent: None,
+            is_rolled_back: false,
+        }
     }
 
     pub(crate) fn sender(&self) -> (MemberId, Incarnation) {
@@ -46,9 +59,16 @@ impl Pending {
     /// Switches to a new incarnation. Earlier requests may never be delivered here.
     pub(crate) fn begin(&mut self, incarnation: Incarnation) {
         self.incarnation = incarnation;
+        self.last_sent = None;
         let unknown = Failure::OutcomeUnknown("this node is no longer a voter in its group".into());
         let requests = std::mem::take(&mut self.requests);
         requests.into_values().for_each(|sent| fail_all(sent.responders, &unknown));
+    }
+
+    /// Whether the group has committed a request under this member's name that it does not remember. Then its machine was
+    /// rolled back with its memory, and its next requests would be taken for duplicates.
+    pub(crate) fn is_rolled_back(&self) -> bool {
+        self.is_rolled_back
     }
 
     /// The number of requests in flight.
@@ -76,24 +96,26 @@ impl Pending {
         }
     }
 
-    pub(crate) fn propose(&mut self, proposal: ProposalId, responders: Responders) {
-        self.proposals.insert(proposal, responders);
+    pub(crate) fn propose(&mut self, proposal: ProposalId, commands: Vec<Bytes>, responders: Responders) {
+        self.proposals.insert(proposal, (commands, responders));
     }
 
     pub(crate) fn proposed(&mut self, proposal: ProposalId, request: RequestId) {
-        if let Some(responders) = self.proposals.remove(&proposal) {
-            self.requests.insert(request.local_seq, Sent { at: Instant::now(), responders });
+        self.last_sent = Some(request.local_seq);
+        if let Some((commands, responders)) = self.proposals.remove(&proposal) {
+            self.requests.insert(request.local_seq, Sent { at: Instant::now(), commands, responders });
         }
     }
 
     pub(crate) fn refused(&mut self, proposal: ProposalId, failure: &Failure) {
-        let responders = self.proposals.remove(&proposal).unwrap_or_default();
+        let (_, responders) = self.proposals.remove(&proposal).unwrap_or_default();
         fail_all(responders, failure);
     }
 
     /// Fails the requests up to `local_seq` with an unknown outcome. A snapshot covers them, so they will not
     /// be delivered here.
     pub(crate) fn covered(&mut self, local_seq: u64) {
+        self.is_rolled_back |= self.last_sent.is_some_and(|last| last < local_seq);
         let later = self.requests.split_off(&local_seq.saturating_add(1));
         let unknown = Failure::OutcomeUnknown("this node caught up from a snapshot".into());
         let covered = std::mem::replace(&mut self.requests, later);
@@ -109,9 +131,16 @@ impl Pending {
             }
             // Requests are delivered in order, so a snapshot must have covered any skipped one.
             self.covered(request.id.local_seq.saturating_sub(1));
-            if let Some(mine) = self.requests.remove(&request.id.local_seq) {
-                self.latency = mine.at.elapsed();
-                responders.push((index, mine.responders));
+            match self.requests.remove(&request.id.local_seq) {
+                Some(mine) if mine.commands == request.commands => {
+                    self.latency = mine.at.elapsed();
+                    responders.push((index, mine.responders));
+                }
+                Some(mine) => {
+                    self.is_rolled_back = true;
+                    fail_all(mine.responders, &Failure::OutcomeUnknown("this node was rolled back".into()));
+                }
+                None => self.covered(request.id.local_seq),
             }
         }
         responders
@@ -120,7 +149,7 @@ impl Pending {
     /// Fails all requests. They may still commit.
     pub(crate) fn abandon(&mut self, why: &str) {
         let unknown = Failure::OutcomeUnknown(why.into());
-        let proposals = std::mem::take(&mut self.proposals).into_values();
+        let proposals = std::mem::take(&mut self.proposals).into_values().map(|(_, responders)| responders);
         let requests = std::mem::take(&mut self.requests).into_values().map(|sent| sent.responders);
         proposals.chain(requests).for_each(|responders| fail_all(responders, &unknown));
     }
@@ -159,7 +188,7 @@ mod tests {
 
     fn propose(pending: &mut Pending, number: u64) -> oneshot::Receiver<Result<Bytes, Failure>> {
         let (answer, answered) = oneshot::channel();
-        pending.propose(ProposalId(number), vec![answer]);
+        pending.propose(ProposalId(number), vec![Bytes::new()], vec![answer]);
         pending.proposed(ProposalId(number), id(1, 5, number));
         answered
     }
@@ -204,6 +233,23 @@ mod tests {
         assert_eq!(pending.requests(), 1, "it may still commit, so it counts against the window");
         pending.delivered(&delivery(&[id(1, 5, 1)]));
         assert_eq!(pending.requests(), 0);
+    }
+
+    #[test]
+    fn a_request_of_this_incarnation_that_it_did_not_send_shows_a_rollback() {
+        let mut other = delivery(&[]);
+        other.requests.push(Arc::new(Request { id: id(1, 5, 1), commands: vec!["other".into()] }));
+        for (delivered, is_rolled_back) in
+            [(delivery(&[id(1, 5, 1)]), false), (delivery(&[id(1, 5, 2)]), true), (other, true)]
+        {
+            let mut pending = Pending::new(MemberId(1), Incarnation(5));
+            // A new disk reads the requests of its predecessor, which had the same incarnation.
+            pending.delivered(&delivered);
+            assert!(!pending.is_rolled_back());
+            let _answered = propose(&mut pending, 1);
+            assert_eq!(pending.delivered(&delivered).is_empty(), is_rolled_back);
+            assert_eq!(pending.is_rolled_back(), is_rolled_back);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agora_broadcast::{PersistId, Write};
+use agora_group_replica::trail::Trail;
 use agora_group_replica::wal::{self, Batch, Outcome, Writer};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
@@ -56,6 +57,7 @@ impl WriteBuffer {
 /// The driver's end of the WAL.
 pub(crate) struct Wal {
     writer: Arc<Writer>,
+    pub(crate) trail: Trail,
     in_flight: Arc<Semaphore>,
     fatal: Fatal,
     report: watch::Sender<PersistId>,
@@ -64,9 +66,9 @@ pub(crate) struct Wal {
 }
 
 impl Wal {
-    pub(crate) fn new(writer: Arc<Writer>, fatal: Fatal) -> Wal {
+    pub(crate) fn new(writer: Arc<Writer>, trail: Trail, fatal: Fatal) -> Wal {
         let (report, persisted) = watch::channel(PersistId(0));
-        Wal { writer, in_flight: Arc::new(Semaphore::new(IN_FLIGHT)), fatal, report, persisted }
+        Wal { writer, trail, in_flight: Arc::new(Semaphore::new(IN_FLIGHT)), fatal, report, persisted }
     }
 
     pub(crate) async fn store_view(&self, view: Vec<u8>) {
@@ -78,6 +80,7 @@ impl Wal {
         let _permit = Arc::clone(&self.in_flight).acquire_owned().await.ok();
         self.writer.submit(Submitted {
             persist,
+            trail: self.trail.clone(),
             report: self.report.clone(),
             fatal: self.fatal.clone(),
             _permit,
@@ -106,6 +109,7 @@ impl wal::Write for ViewWrite {
 
 struct Submitted {
     persist: Persist,
+    trail: Trail,
     report: watch::Sender<PersistId>,
     fatal: Fatal,
     _permit: Option<OwnedSemaphorePermit>,
@@ -113,6 +117,7 @@ struct Submitted {
 
 impl wal::Write for Submitted {
     fn encode(&self, batch: &mut Batch) {
+        self.trail.store_commit(batch);
         for write in &self.persist.writes {
             match write {
                 Write::Promise(epoch) => batch.set(PROMISED, records::promised(*epoch)),

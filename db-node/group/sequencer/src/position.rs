@@ -2,11 +2,6 @@
 //! shows whether the log agrees with the state.
 
 use agora_broadcast::{Epoch, MemberId, Slot};
-use agora_proto::repair::EntryId;
-
-pub(crate) fn entry_id(slot: Slot, epoch: Epoch) -> EntryId {
-    EntryId { index: slot.0, era: epoch.counter, leader: epoch.coordinator.0.into() }
-}
 
 pub(crate) fn of(slot: Slot, epoch: Epoch) -> Vec<u8> {
     let mut bytes = slot.0.to_be_bytes().to_vec();

@@ -2,14 +2,14 @@
 
 use agora_broadcast::{Base, Config, DiskId, Durable, Entry, Epoch, Incarnation, MemberList, Slot};
 use agora_group_replica::machine::MachineKind;
-use agora_group_replica::recovery::{RecoveryError, Seed, open_copy};
+use agora_group_replica::recovery::{RecoveryError, Seed, open_copy, survivors_position};
 use agora_machine::Timestamp;
 use agora_proto::repair::Position;
 use agora_storage::{Directory, LogBatch};
 
 use crate::persist::{ACCEPTED, BASE, INCARNATION, PROMISED};
 use crate::start::{StartError, member_ids};
-use crate::{position, records, restore};
+use crate::{lineage, position, records, restore};
 
 /// Bootstraps a group from a survivor's data, and returns that data's position. `members` are
 /// empty data directories, and `ids` their ascending member ids. Blocks.
@@ -29,14 +29,16 @@ pub fn recover(
         return Err(nothing());
     }
     let applied = survivor.state().position().as_deref().and_then(position::read);
-    let durable = restore::read_all(&log, disk, Incarnation(0), Config::MOST_MEMBERS, applied)
+    let mut durable = restore::read_all(&log, disk, Incarnation(0), Config::MOST_MEMBERS, applied)
         .map_err(|error| RecoveryError::Protocol(error.into()))?;
     // A learner that crashed right after installing a snapshot has a state, but no epoch yet.
     if durable.accepted.counter == 0 && durable.applied == Slot(0) {
         return Err(nothing());
     }
     let replica = open_copy(kind, survivor, first)?;
-    let known = replica.clock().trail.position();
+    lineage::locate(replica.trail(), durable.applied, durable.applied_epoch);
+    restore::replay_committed(&replica, &log, &mut durable)?;
+    let committed = replica.trail().position().applied;
     let (mut slot, mut time_ms) = (durable.base.slot, durable.base.time_ms);
     // After such a crash, the log may also diverge from the state.
     let disagrees = |entry: &Entry| {
@@ -49,9 +51,10 @@ pub fn recover(
             restore::replay(&replica, entry)?;
         }
     }
+    let known = survivors_position(&replica, committed, lineage::era(durable.accepted));
     let seed = Seed::recovered(replica, slot.max(durable.applied).0, Timestamp(time_ms))?;
     bootstrap(&seed, ids, members)?;
-    Ok(Position { era: Some(durable.accepted.counter), index: seed.index, ..known })
+    Ok(known)
 }
 
 /// Bootstraps a group from `seed`. `members` are empty data directories, and `ids` their ascending member ids. Blocks.

@@ -3,13 +3,13 @@
 use agora_broadcast::{Base, BrokenLog, DiskId, Durable, Entry, Epoch, Incarnation, ListChange, Slot};
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::replica::{Replica, ReplicaError};
+use agora_lineage::Era;
 use agora_machine::Timestamp;
-use agora_proto::repair::EntryId;
 use agora_storage::{Log, LogBatch, REMEDIES, StorageError};
 
 use crate::persist::{ACCEPTED, BASE, BOUND, INCARNATION, PROMISED};
-use crate::position;
 use crate::records::{self, BadRecord};
+use crate::{lineage, position};
 
 /// How much of the log is read at a time.
 const READ_BYTES: usize = 8 << 20;
@@ -117,13 +117,17 @@ pub(crate) fn read_all(
 }
 
 /// Applies the entries that the replica has seen committed, but lost from its state in a crash. Blocks.
-pub(crate) fn replay_committed(replica: &Replica, durable: &mut Durable) -> Result<(), ReplicaError> {
-    let Some(noted) = replica.clock().trail.position().committed else { return Ok(()) };
+pub(crate) fn replay_committed(
+    replica: &Replica,
+    log: &Log,
+    durable: &mut Durable,
+) -> Result<(), ReplicaError> {
+    replica.trail().recall_commit(|key| log.meta(key));
+    let Some(noted) = replica.trail().committed() else { return Ok(()) };
     // The log may end earlier. By the prefix property, any entry of that epoch up to that slot is committed too.
-    let is_committed = |entry: &Entry| {
-        let id = position::entry_id(entry.sequence.slot, entry.sequence.epoch);
-        id.index <= noted.index && noted == EntryId { index: noted.index, ..id }
-    };
+    let era = Era { number: noted.era, leader: noted.leader };
+    let is_committed =
+        |entry: &Entry| entry.sequence.slot.0 <= noted.index && lineage::era(entry.sequence.epoch) == era;
     let Some(last) = durable.entries.iter().rposition(is_committed) else { return Ok(()) };
     for entry in &durable.entries[..=last] {
         if entry.sequence.slot > durable.applied {
@@ -138,7 +142,8 @@ pub(crate) fn replay_committed(replica: &Replica, durable: &mut Durable) -> Resu
 pub(crate) fn replay(replica: &Replica, entry: &Entry) -> Result<(), ReplicaError> {
     let (sequence, commands) = (&entry.sequence, entry.bodies.iter().flat_map(|request| &request.commands));
     let commands: Vec<_> = commands.map(|command| (Timestamp(sequence.time_ms), command.clone())).collect();
-    replica.apply(&commands, position::of(sequence.slot, sequence.epoch)).map(drop)
+    let entries = [(lineage::stored(replica.trail(), entry), Timestamp(sequence.time_ms))];
+    replica.lock().apply(&entries, &commands, position::of(sequence.slot, sequence.epoch)).map(drop)
 }
 
 /// The member id under which the log lists this disk as a voter.

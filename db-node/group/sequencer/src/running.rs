@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use agora_group_replica::replica::Replica;
 use agora_group_replica::runtime::{self, JoinHandle};
 use agora_group_replica::wal::Writer;
 use futures::future::{BoxFuture, FutureExt};
@@ -24,6 +25,7 @@ pub struct Running {
     errors: watch::Receiver<Option<String>>,
     tasks: Vec<JoinHandle<()>>,
     wal: Arc<Writer>,
+    replica: Replica,
     state_sync: StateSync,
     threads: Vec<thread::JoinHandle<()>>,
 }
@@ -32,7 +34,7 @@ impl Running {
     pub(crate) fn start(
         driver: Driver,
         tasks: Vec<BoxFuture<'static, ()>>,
-        wal: Arc<Writer>,
+        (wal, replica): (Arc<Writer>, Replica),
         state_sync: StateSync,
         threads: Vec<thread::JoinHandle<()>>,
         (fatal, errors): (Fatal, watch::Receiver<Option<String>>),
@@ -47,7 +49,7 @@ impl Running {
         let driver = runtime::spawn(supervise(runtime::spawn(driver.run(stop.clone())), fatal, stop.clone()));
         let spawn = |task| runtime::spawn(stop.clone().run_until_cancelled_owned(task).map(drop));
         let tasks = tasks.into_iter().map(spawn).chain([driver]).collect();
-        Running { stop: stop.drop_guard(), errors, tasks, wal, state_sync, threads }
+        Running { stop: stop.drop_guard(), errors, tasks, wal, replica, state_sync, threads }
     }
 
     /// Waits for a fatal error, and returns its description.
@@ -61,7 +63,7 @@ impl Running {
 
     /// Shuts down gracefully: fails pending calls, closes the links and syncs the state.
     pub async fn stop(self) {
-        let Running { stop, tasks, wal, state_sync, threads, .. } = self;
+        let Running { stop, tasks, wal, replica, state_sync, threads, .. } = self;
         stop.disarm().cancel();
         for task in tasks {
             if let Err(error) = task.await {
@@ -71,7 +73,9 @@ impl Running {
         // The final sync comes after the driver has exited, so that no more slots are delivered.
         let join = move || {
             drop((wal, state_sync));
-            threads.into_iter().filter_map(|thread| thread.join().err()).count()
+            let died = threads.into_iter().filter_map(|thread| thread.join().err()).count();
+            replica.seal();
+            died
         };
         match tokio::task::spawn_blocking(join).await {
             Ok(0) => {}

@@ -7,7 +7,7 @@ use agora_broadcast::{Bounds, Config, DiskId, Member, MemberId, Slot};
 use agora_group_replica::handle::GroupHandle;
 use agora_group_replica::machine::MachineKind;
 use agora_group_replica::membership::{AnotherPlace, MemberOptions, Peers, bootstrap_delay};
-use agora_group_replica::peer::{Handshake, Lineage, Links, NodeId, Notes, Pacing, PeerService, Tcp};
+use agora_group_replica::peer::{Handshake, Links, NodeId, Notes, Pacing, PeerService, Stamps, Tcp};
 use agora_group_replica::replica::{Replica, ReplicaError};
 use agora_group_replica::snapshot::Sink;
 use agora_group_replica::status::Publisher;
@@ -37,7 +37,7 @@ use crate::resizer::Resizer;
 use crate::restore::{self, RestoreError};
 use crate::running::Running;
 use crate::status_report::StatusReport;
-use crate::{maintenance, position, reader, state_sync};
+use crate::{lineage, maintenance, position, reader, state_sync};
 
 /// Capacity of the driver's event queue. A full queue applies backpressure to peers.
 const EVENTS: usize = 1024;
@@ -113,12 +113,12 @@ pub fn start(
         why => log_failed(why),
     })?;
     AnotherPlace::check(&path, restore::member_of_disk(&durable), own_id)?;
-    restore::replay_committed(&replica, &mut durable).map_err(state_failed)?;
+    restore::replay_committed(&replica, &log, &mut durable).map_err(state_failed)?;
+    lineage::note_start(replica.trail(), &durable);
+    replica.unseal().map_err(state_failed)?;
     let slot = position::slot(replica.position().as_deref());
-    let notes = Notes::new(
-        Lineage::open(&log).map_err(|error| log_failed(error.into()))?,
-        replica.clock().trail.clone(),
-    );
+    let stamps = Stamps::open(&log).map_err(|error| log_failed(error.into()))?;
+    let notes = Notes::new(Some(stamps), replica.trail().clone());
     let stored_view = log.meta(STORED_VIEW);
     tracing::info!(
         incarnation = durable.incarnation.0,
@@ -134,7 +134,7 @@ pub fn start(
     let (fatal, errors) = Fatal::new();
     let applied = Applied::new(slot);
     let writer = Arc::new(Writer::spawn(Arc::new(log))?);
-    let log = Wal::new(Arc::clone(&writer), fatal.clone());
+    let log = Wal::new(Arc::clone(&writer), replica.trail().clone(), fatal.clone());
     let apply_lock = ApplyLock::default();
     let (applier, applier_thread) =
         applier::start(replica.clone(), applied.clone(), apply_lock.clone(), fatal.clone())?;
@@ -199,17 +199,19 @@ pub fn start(
     let group = group.with_resize(Arc::<Resizer>::clone(&inbox.resizer));
     let service = PeerService::new(links.clone(), inbox);
     let (alarm, on_alarm) = (replica.alarm(), fatal.clone());
-    let maintenance = maintenance::run(replica, group.clone(), own_id, stop.clone());
+    let maintenance = maintenance::run(replica.clone(), group.clone(), own_id, stop.clone());
     let (noted, wal) = (links.clone(), Arc::clone(&writer));
     let tasks = vec![
-        async move { noted.notes().store_lineage(&wal).await }.boxed(),
+        async move { noted.notes().store_stamps(&wal).await }.boxed(),
+        group.clone().commit_markers().boxed(),
         alarm.raised().map(move |why| on_alarm.raise(why)).boxed(),
         maintenance.boxed(),
         fetcher.run(wanted).boxed(),
         donor.expire().boxed(),
         address_book.update_links(view, links).boxed(),
     ];
-    let running = Running::start(driver, tasks, writer, state_sync, threads, (fatal, errors), stop);
+    let running =
+        Running::start(driver, tasks, (writer, replica), state_sync, threads, (fatal, errors), stop);
     Ok((group, service, running))
 }
 

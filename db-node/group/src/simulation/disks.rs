@@ -177,6 +177,11 @@ impl MemoryLog {
         MemoryLog(Arc::new(Mutex::new(self.0.lock().copy())))
     }
 
+    /// All entries, end to end.
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        self.0.lock().current.entries.values().flatten().copied().collect()
+    }
+
     pub(super) fn new(kind: Disks) -> MemoryLog {
         MemoryLog(Arc::new(Mutex::new(Disk { kind, ..Disk::default() })))
     }
@@ -331,6 +336,11 @@ impl MemoryState {
     pub(super) fn copy(&self) -> MemoryState {
         let histories = self.1.lock().iter().map(|(id, image)| (*id, Arc::new((**image).clone()))).collect();
         MemoryState(Arc::new(Mutex::new(self.0.lock().copy())), Arc::new(Mutex::new(histories)))
+    }
+
+    /// The keys of all records, end to end.
+    pub(super) fn keys(&self) -> Vec<u8> {
+        self.0.lock().current.records.keys().flatten().copied().collect()
     }
 
     /// This state store with another disk's history stores.

@@ -226,6 +226,10 @@ impl Simulator for Installed {
         random_below(limit).unwrap()
     }
 
+    fn random_id(&self) -> u128 {
+        draw(|random| random.random()).unwrap()
+    }
+
     /// The calling process's wall clock.
     fn clock_ms(&self) -> u64 {
         let executor = running().unwrap();
@@ -291,6 +295,11 @@ pub(crate) fn set_clock_ahead(process: usize, ms: i64) {
 /// Draws from the simulation's randomness, if one runs.
 pub(crate) fn draw<T>(draw: impl FnOnce(&mut StdRng) -> T) -> Option<T> {
     running().map(|executor| draw(&mut executor.random.borrow_mut()))
+}
+
+/// From here on, the run draws other numbers than one with the same seed that does not call this.
+pub(crate) fn reseed() {
+    draw(|random| *random = StdRng::seed_from_u64(random.random()));
 }
 
 /// A random duration below `limit`, if a simulation runs.

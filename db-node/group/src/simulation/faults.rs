@@ -99,6 +99,7 @@ pub(super) async fn inject_and_heal(world: &Rc<World>, faults: usize) {
 
 async fn inject(world: &Rc<World>, fault: Fault) {
     let others = |at: usize| (0..world.count()).filter(move |other| *other != at);
+    let may_purge = world.all_are_recorded();
     match fault {
         Fault::Kill(at) => world.kill(at),
         Fault::KillAll => (0..world.count()).for_each(|at| world.kill(at)),
@@ -121,7 +122,8 @@ async fn inject(world: &Rc<World>, fault: Fault) {
             others(at).filter(|_| from_it).for_each(|other| world.network.cut(at, other));
         }
         Fault::Heal => world.network.heal(),
-        Fault::Compact(at) => world.compact(at),
+        Fault::Compact(at) if may_purge => world.compact(at),
+        Fault::Compact(_) => {}
         Fault::Jitter(jitter) => world.network.set_jitter(jitter),
         Fault::Clock(at, ms) => executor::set_clock_ahead(at, ms),
         Fault::Add => world.add().await,

@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agora_group_replica::peer::{Dial, Lane, Replies};
-use agora_machine::StateMachine;
+use agora_lineage::{Entry, Era, Lineage};
+use agora_machine::{LINEAGE, StateMachine, Table};
 use agora_proto::peer::packet::Body;
 use agora_proto::peer::{Hello, Packet};
 use agora_proto::raft as pb;
 use agora_proto::raft::raft_reply::Body as Reply;
 use agora_proto::raft::raft_request::Body as Request;
 use agora_proto::snapshot::Chunk;
+use agora_proto::{lineage, snapshot};
 use futures::StreamExt;
 use prost::Message;
 use rand::rngs::StdRng;
@@ -92,6 +94,28 @@ fn membership(nodes: &[u64]) -> pb::Membership {
     }
 }
 
+/// A whole snapshot, with no rows but those of a lineage that continues `own` up to `last`.
+fn only_chunk(mut own: Lineage, last: pb::LogId) -> Chunk {
+    for index in own.head().unwrap().index + 1..=last.index {
+        own.push(&Entry::new(index, Era { number: last.term, leader: last.node }, 0, [].into_iter(), |_| {
+            false
+        }));
+    }
+    let (mut rows, mut records) = (Table::new(LINEAGE), Vec::new());
+    for branch in own.branches() {
+        let row = lineage::Row { branch: Some(branch.into()), ..Default::default() };
+        rows.insert(branch.first + 1, row.encode_to_vec());
+    }
+    for agora_machine::Record { key, value } in rows.records() {
+        snapshot::Record { key, value }.encode_length_delimited(&mut records).unwrap();
+    }
+    Chunk { last: true, checksum: crc32fast::hash(&records), records: records.into(), ..Chunk::default() }
+}
+
+fn lineage_of(world: &World, at: usize) -> Lineage {
+    world.handle(at).unwrap().trail().state().log
+}
+
 /// Generates messages close to those that the member has accepted.
 struct Fuzzer {
     random: StdRng,
@@ -164,7 +188,7 @@ impl Fuzzer {
         pb::AppendEntries { vote: Some(vote), prev, leader_commit, entries }
     }
 
-    fn snapshot(&mut self, from: u64) -> pb::SnapshotChunk {
+    fn snapshot(&mut self, from: u64, own: Lineage) -> pb::SnapshotChunk {
         let (vote, mut last) = (self.vote(from, true), self.recent_id());
         if self.random.random_bool(0.5) {
             last = self.mutate(pb::LogId { term: vote.term, node: vote.node, index: last.index + 2 });
@@ -179,16 +203,17 @@ impl Fuzzer {
         {
             last = *later;
         }
+        let chunk = Some(only_chunk(own, last));
         let (log_id, named_at) = (Some(last), Some(self.recent_id()));
         let membership = Some(pb::StoredMembership { log_id: named_at, membership: Some(self.membership()) });
         let position = pb::AppliedPosition { log_id, membership: membership.clone(), time_ms: 0, group: 0 };
         let last = Some(pb::SnapshotMeta { log_id, membership, position: position.encode_to_vec().into() });
-        pb::SnapshotChunk { vote: Some(vote), last, chunk: Some(Chunk { last: true, ..Chunk::default() }) }
+        pb::SnapshotChunk { vote: Some(vote), last, chunk }
     }
 
-    fn request(&mut self, from: u64) -> Request {
+    fn request(&mut self, from: u64, own: Lineage) -> Request {
         match self.random.random_range(0..10) {
-            0 => Request::Snapshot(self.snapshot(from)),
+            0 => Request::Snapshot(self.snapshot(from, own)),
             1 => Request::Vote(pb::VoteRequest {
                 vote: Some(self.vote(from, false)),
                 last: Some(self.recent_id()),
@@ -251,7 +276,7 @@ async fn fuzz_member(world: Rc<World>, leader: usize, seed: u64) -> usize {
         let mut turn = 0;
         for _ in 0..MESSAGES {
             turn ^= usize::from(fuzzer.rarely());
-            let request = fuzzer.request(nodes[peers[turn]]);
+            let request = fuzzer.request(nodes[peers[turn]], lineage_of(&world, victim));
             tracing::info!(?request, "sending");
             let reply = streams[turn].ask(request.clone()).await;
             tracing::info!(?reply, "received");
@@ -404,7 +429,7 @@ fn a_snapshot_with_conflicting_memberships_is_rejected_and_logged_once() {
             Request::Snapshot(pb::SnapshotChunk {
                 vote,
                 last,
-                chunk: Some(Chunk { last: true, ..Chunk::default() }),
+                chunk: Some(only_chunk(lineage_of(&world, victim), log_id.unwrap())),
             })
         };
         let both = [node, other];
@@ -433,12 +458,12 @@ fn a_peer_with_the_wrong_member_id_is_not_added_as_a_new_disk() {
             }
         };
         world.network.forge_packets(faulty, elsewhere);
-        let applied = || world.handle(leader).unwrap().status().applied;
-        let before = applied();
+        let members = || world.handle(leader).unwrap().members();
+        let before = members();
         world.kill(faulty);
         world.start(faulty).await;
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(applied(), before, "the members were changed");
+        assert_eq!(members(), before, "the members were changed");
         world.network.forge(faulty, None);
         world.settle().await;
     });

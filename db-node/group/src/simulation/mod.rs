@@ -11,6 +11,8 @@
 //! - a member exits if and only if its disk has failed;
 //! - all members serve and converge once the faults are healed.
 //!
+//! `rollbacks` tells stories of disks that are put back, for the broadcast too.
+//!
 //! A failure prints its seed. `AGORA_SEED=n` replays it, and `AGORA_SEEDS=n` sets the number of runs:
 //!
 //! ```sh
@@ -38,6 +40,7 @@ mod machine;
 mod network;
 mod outbox_tests;
 mod pipelining;
+mod rollbacks;
 mod scenario;
 mod tests;
 mod voting;

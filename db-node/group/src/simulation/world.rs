@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use agora_group_raft::{Loaded, LogStore, Running, start_loaded};
 use agora_group_replica::membership::{Action, Changed, MembershipChange, Peers};
+use agora_group_replica::peer::Stamps;
 use agora_net::HostPort;
 use rand::Rng;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,7 @@ use super::executor;
 use super::history::{Call, Operation, Outcome, violation};
 use super::network::{Endpoint, Network};
 use super::workload::Workload;
-use crate::{Failure, GroupHandle, Protocol, Replica};
+use crate::{Failure, GroupHandle, MachineKind, Protocol, Replica};
 
 const COUNTERS: [&str; 3] = ["a", "b", "c"];
 /// A client's longest pause between calls.
@@ -42,6 +43,8 @@ pub(super) struct World {
     pub(super) has_full_size_messages: Cell<bool>,
     /// For members started from now on.
     pub(super) timing: Cell<crate::Timing>,
+    pub(super) kind: Cell<MachineKind>,
+    pub(super) has_stamps: Cell<bool>,
     histories: RefCell<BTreeMap<&'static str, Vec<Operation>>>,
     /// By log index: the state's checksum, and the first member to report it.
     states: RefCell<BTreeMap<u64, (u32, usize)>>,
@@ -71,7 +74,9 @@ pub(super) struct Member {
     file: Peers,
     pub(super) log: MemoryLog,
     pub(super) state: MemoryState,
-    disk: u128,
+    pub(super) disk: u128,
+    /// Whether it has been seen with a record of its branches.
+    is_recorded: bool,
     pub(super) running: Option<(GroupHandle, Running)>,
 }
 
@@ -79,7 +84,7 @@ impl Member {
     fn new(disks: Disks, file: Peers) -> Member {
         let disk = executor::draw(|random| random.random()).unwrap_or(0);
         let (log, state) = (MemoryLog::new(disks), MemoryState::default());
-        Member { membership: Membership::Member, file, log, state, disk, running: None }
+        Member { membership: Membership::Member, file, log, state, disk, is_recorded: false, running: None }
     }
 }
 
@@ -101,7 +106,15 @@ impl World {
     }
 
     pub(super) async fn running(workload: Workload, count: usize, disks: Disks) -> Rc<World> {
-        let world = Rc::new(World {
+        let world = World::stopped(workload, count, disks);
+        for at in 0..count {
+            world.start(at).await;
+        }
+        world
+    }
+
+    pub(super) fn stopped(workload: Workload, count: usize, disks: Disks) -> Rc<World> {
+        Rc::new(World {
             network: Network::default(),
             members: RefCell::new((0..count).map(|_| Member::new(disks, file(0..count))).collect()),
             initial_members: count,
@@ -110,17 +123,15 @@ impl World {
             scratch: tempfile::tempdir().unwrap(),
             has_full_size_messages: Cell::new(false),
             timing: Cell::default(),
+            kind: Cell::new(workload.kind()),
+            has_stamps: Cell::new(false),
             histories: RefCell::default(),
             states: RefCell::default(),
             compared: RefCell::default(),
             time: Cell::new(0),
             failed: Cell::new(0),
             stopping: Cell::new(false),
-        });
-        for at in 0..count {
-            world.start(at).await;
-        }
-        world
+        })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -141,21 +152,23 @@ impl World {
             let Member { file, log, state, disk, .. } = &members[at];
             (file.clone(), log.clone(), state.clone(), *disk)
         };
-        let (scratch, kind) = (self.scratch.path().into(), self.workload.kind());
-        let has_full_size_messages = self.has_full_size_messages.get();
+        let (scratch, kind) = (self.scratch.path().into(), self.kind.get());
+        let (has_full_size_messages, has_stamps) = (self.has_full_size_messages.get(), self.has_stamps.get());
         let load = async move {
+            let stamps = has_stamps.then(|| Stamps::open(&log).unwrap());
             let mut log = LogStore::open(log).unwrap();
             if !has_full_size_messages {
                 log.message_bytes = MESSAGE_BYTES;
             }
             let replica = Replica::over(kind, Arc::new(state)).unwrap();
+            log.recall_commit(replica.trail()).unwrap();
             Loaded {
                 path: format!("the disk of member {at}"),
                 disk,
                 log,
                 replica,
                 scratch,
-                notes: Default::default(),
+                stamps,
                 has_old_data: false,
             }
         };
@@ -315,6 +328,17 @@ impl World {
         }
     }
 
+    /// Whether a snapshot may replace the state of every member. One with writes from before its first marker would need a
+    /// repair instead.
+    pub(super) fn all_are_recorded(&self) -> bool {
+        let mut members = self.members.borrow_mut();
+        for member in members.iter_mut() {
+            let running = member.running.as_ref();
+            member.is_recorded |= running.is_some_and(|(handle, _)| handle.trail().position().is_recorded());
+        }
+        members.iter().all(|member| member.is_recorded)
+    }
+
     /// Starts a snapshot and log purge in the background, if the member runs.
     pub(super) fn compact(self: &Rc<Self>, at: usize) {
         let world = Rc::clone(self);
@@ -458,7 +482,7 @@ impl World {
     }
 }
 
-fn serves(handle: &GroupHandle) -> bool {
+pub(super) fn serves(handle: &GroupHandle) -> bool {
     let status = handle.status();
     status.not_ready_because.is_none()
         && matches!(status.protocol, Some(Protocol::Raft { role: "leader" | "follower", .. }))

@@ -11,7 +11,9 @@ use crate::dedup::DEDUP_BYTES_MAX;
 pub const FIRST_CLUSTER_VERSION: u32 = agora_identity::FIRST_VERSION;
 /// The newest version that this build implements. Raise it for any change by which the same log could give
 /// another state or response, and keep the old behavior for entries that precede the raise.
-pub const CLUSTER_VERSION: u32 = QUOTES;
+pub const CLUSTER_VERSION: u32 = BRANCHES;
+/// Records the branches of the log. Only writes, and no chores, raise the progress in the shop's record.
+pub const BRANCHES: u32 = 14;
 /// Binds a reservation to the items as the buyer saw them. Stores the currency, suspends sellers and retracts votes.
 /// Adds the operator's refund.
 pub const QUOTES: u32 = 13;

@@ -29,6 +29,7 @@ use sessions::{SessionId, Sessions};
 use shares::HourlyUsage;
 
 use crate::changes::Changes;
+use crate::declaration::Effect;
 use crate::dedup::{ANSWER_OVERHEAD_BYTES, DedupTable, Recorded};
 use crate::record::{CorruptRecord, Record, TableId};
 use crate::table::Table;
@@ -44,6 +45,8 @@ const SKIPPED: TableId = TableId(245);
 const USER_SESSIONS: TableId = TableId(246);
 const SHOP: TableId = TableId(247);
 const REPAIRS: TableId = TableId(248);
+/// The log's branches. The replica keeps these rows, and a state machine meets them only in a backup.
+pub const LINEAGE: TableId = TableId(249);
 
 /// Starts a control entry. No protobuf message starts with 0, so `check` refuses it from clients.
 const CONTROL: &[u8] = b"\0control";
@@ -187,13 +190,9 @@ impl System {
         let Some(change) =
             shop::parse(command).filter(|it| has_identity || it.kind() == change::Kind::Restore)
         else {
-            // The no-op of a health check starts with 0, and is no write.
-            if has_identity
-                && !self.shop.has_new_writes
-                && self.shop.record.is_some()
-                && !command.starts_with(&[0])
-            {
-                self.update_shop(|shop| shop.has_new_writes = true);
+            // Logs of these versions must replay as they did: every command counted, apart from the nodes' own entries.
+            if has_identity && self.cluster.version < cluster::BRANCHES && !command.starts_with(&[0]) {
+                self.note_new_writes();
             }
             return false;
         };
@@ -204,6 +203,19 @@ impl System {
             self.cluster_row.insert((), ClusterState::clone(&self.cluster));
         }
         true
+    }
+
+    /// Must see the effect of every command of the database, so that the other stores hear of its writes.
+    pub fn note(&mut self, effect: Effect) {
+        if effect == Effect::Write && self.cluster.version >= cluster::BRANCHES {
+            self.note_new_writes();
+        }
+    }
+
+    fn note_new_writes(&mut self) {
+        if !self.shop.has_new_writes && self.shop.record.is_some() {
+            self.update_shop(|shop| shop.has_new_writes = true);
+        }
     }
 
     /// Writes no row unless something changes, because a build without identities can't load one.
@@ -405,7 +417,7 @@ impl System {
 
     /// Whether `table` is a system table.
     pub fn owns(table: TableId) -> bool {
-        (CLUSTER..=REPAIRS).contains(&table)
+        (CLUSTER..=LINEAGE).contains(&table)
     }
 
     /// Loads a record. [`System::index`] must follow the last one.
@@ -432,6 +444,7 @@ impl System {
                 Ok(())
             }
             REPAIRS => self.repairs.load(record),
+            LINEAGE => Ok(()),
             _ => Err(record.corrupt("not a system table")),
         }
     }

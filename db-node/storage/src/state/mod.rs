@@ -269,7 +269,6 @@ impl StateStore {
         self.inner.lock.condition.is_deleted()
     }
 
-    /// Notices if the identity file or the current generation was deleted.
     /// The position that was last noted for its directory.
     pub fn noted_position(&self) -> Option<agora_proto::repair::Position> {
         crate::position_of(&self.lock().path)
@@ -282,6 +281,15 @@ impl StateStore {
         }
     }
 
+    /// Notes the directory's position, and makes sure that no crash brings the former one back.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn replace_position(&self, position: &agora_proto::repair::Position) -> Result<(), StorageError> {
+        crate::copies::replace_position(&self.lock().path, position)
+    }
+
+    /// Notices if the identity file or the current generation was deleted.
     pub(crate) fn require_files(&self) {
         let (current, lock) = (self.inner.current(), &self.inner.lock);
         lock.condition.require(&lock.path.join(crate::names::IDENTITY));

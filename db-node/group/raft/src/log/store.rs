@@ -18,13 +18,13 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use agora_group_replica::runtime;
+use agora_group_replica::trail::Trail;
 use agora_group_replica::wal::{DiskHealth, LogDisk, Writer};
 use agora_proto::raft as pb;
-use agora_proto::repair::EntryId;
 use agora_storage::LogBatch;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -36,7 +36,7 @@ use tokio::time::Instant;
 use super::cache::{LogCache, entry_bytes};
 use super::change::{self, COMMITTED, Change, PURGED, VOTE, Write, position};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
-use crate::wire;
+use crate::{lineage, wire};
 
 /// Approximate size of one read, and so of one append message.
 pub(crate) const READ_BYTES: usize = 64 << 10;
@@ -72,6 +72,8 @@ struct Inner {
     unsnapshotted_bytes: Mutex<u64>,
     /// Serializes purges.
     purging: Arc<Mutex<()>>,
+    /// Hears of each append and truncation, once the member runs.
+    trail: OnceLock<Trail>,
 }
 
 impl Inner {
@@ -111,13 +113,16 @@ impl LogStore {
             voted_at: Mutex::new(Some(Instant::now())),
             unsnapshotted_bytes: Mutex::new(0),
             purging: Arc::default(),
+            trail: OnceLock::new(),
         };
         Ok(LogStore { inner: Arc::new(inner), message_bytes: READ_BYTES })
     }
 
-    /// Adopts a commit that the replica has noted, since the WAL learns of one only with its next write. If the log
-    /// ends earlier with an entry of the same leader, that is committed too. Blocks.
-    pub(crate) fn recall_commit(&self, noted: EntryId) -> Result<(), String> {
+    /// Adopts the last commit that the trail knows, since openraft's is stored only with the next write. If the log ends
+    /// earlier with an entry of the same leader, that is committed too. Blocks.
+    pub fn recall_commit(&self, trail: &Trail) -> Result<(), String> {
+        trail.recall_commit(|key| self.inner.log.meta(key));
+        let Some(noted) = trail.committed() else { return Ok(()) };
         let noted = wire::log_id(pb::LogId { term: noted.era, node: noted.leader, index: noted.index });
         let Some(index) = self.last().map(|last| last.index.min(noted.index)) else { return Ok(()) };
         if self.purged() < Some(index) {
@@ -125,6 +130,20 @@ impl LogStore {
             let mut committed = self.inner.committed.write();
             *committed = own.filter(|own| own.leader_id == noted.leader_id).max(*committed);
         }
+        Ok(())
+    }
+
+    /// Tells the trail of the entries that a state at `applied` lacks, and of all changes from now on.
+    pub(crate) async fn report_to(&self, trail: &Trail, applied: Option<LogId>) -> io::Result<()> {
+        let mut next = applied.map_or(0, |id| id.index);
+        loop {
+            let entries = self.read(next, u64::MAX, READ_BYTES).await?;
+            let Some(last) = entries.last() else { break };
+            next = last.log_id.index + 1;
+            note_appended(trail, &entries);
+        }
+        applied.inspect(|id| trail.track(|tracker| tracker.locate(id.index, lineage::era(*id))));
+        self.inner.trail.get_or_init(|| trail.clone());
         Ok(())
     }
 
@@ -236,6 +255,12 @@ pub(crate) fn read_from_disk(
     entries.into_iter().map(|(_, bytes)| wire::decode_entry(bytes).map_err(|malformed| malformed.0)).collect()
 }
 
+fn note_appended(trail: &Trail, entries: &[Entry]) {
+    for entry in entries.iter().map(|entry| lineage::entry(trail, entry)) {
+        trail.track(|tracker| tracker.append(entry));
+    }
+}
+
 /// A log that never had an entry may start at any index, as it does in openraft's storage suite.
 fn assert_consecutive(mut last: Option<LogId>, entries: &[Entry]) {
     for entry in entries {
@@ -328,6 +353,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let entries: Vec<Entry> =
                 entries.into_iter().filter(|entry| Some(entry.log_id.index) > purged).collect();
             assert_consecutive(cache.last(), &entries);
+            // Replication reads the cache, so this comes first.
+            self.inner.trail.get().inspect(|trail| note_appended(trail, &entries));
             cache.append(&entries);
             entries
         };
@@ -343,6 +370,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, previous: Option<LogId>) -> io::Result<()> {
         let since = previous.map_or(0, |id| id.index + 1);
+        self.inner.trail.get().inspect(|trail| trail.track(|tracker| tracker.truncate(since)));
         self.inner.cache.write().truncate(since, previous);
         self.change(|done| Change::Truncate { since, done }).await?;
         self.inner.cache.write().truncated(since);

@@ -120,13 +120,13 @@ impl PeerService {
         let messages = metrics::counter!("agora_peer_messages_total");
         while let Some(Packet { id, body }) = packets.try_next().await? {
             let part = match body {
-                _ if self.links.notes().is_old_copy() => break,
                 Some(Body::Hello(hello)) if hello.from == from.to_bits() => {
                     match self.admits(hello, replies).await {
                         true => continue,
                         false => break,
                     }
                 }
+                _ if self.links.notes().trail.shuns(from.member()) => break,
                 Some(Body::Payload(part)) => part,
                 _ => return Err(Status::invalid_argument("an unexpected packet")),
             };

@@ -1,12 +1,11 @@
 //! Admission of peers. A wrong address in a cluster file must not let two groups mix.
 
-use agora_identity::copies::must_yield;
+use agora_lineage::{Meeting, Peer, meet};
 use agora_proto::peer::{Hello, HelloReply};
 use agora_sabotage::Guarantee;
 use bytes::Bytes;
 use prost::Message;
 
-use super::lineage::Lineage;
 use super::node_id::NodeId;
 use super::notes::{self, Note, Notes};
 use super::tap::{Describe, Tap};
@@ -38,13 +37,6 @@ pub trait Hooks: Send + Sync {
     }
 }
 
-/// Which end of a stream the peer is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
-    Dialer,
-    Acceptor,
-}
-
 /// This node's side of every handshake.
 pub struct Handshake {
     pub cluster: String,
@@ -68,19 +60,24 @@ impl Handshake {
             rules: self.rules,
             from: self.me.to_bits(),
             to: to as u64,
-            extension: self.extension(to),
+            extension: self.extension(&self.notes.for_member(to, &self.notes.trail.position(), None)),
         }
     }
 
-    fn extension(&self, to: usize) -> Bytes {
-        [&self.hooks.extension()[..], &self.notes.for_member(to).encode_to_vec()].concat().into()
+    fn extension(&self, note: &Note) -> Bytes {
+        [&self.hooks.extension()[..], &note.encode_to_vec()].concat().into()
     }
 
     pub(super) fn reply(&self, hello: Hello) -> HelloReply {
         let (checked, peer) = (self.check(&hello), NodeId::from(hello.from));
-        // A member that the protocol refuses may still learn why from the extension.
-        let extension = checked.is_ok().then(|| self.extension(peer.member()));
-        let admitted = checked.and_then(|()| self.admit(peer, End::Dialer, hello.extension));
+        let theirs = checked.clone().and_then(|()| self.read(&hello.extension));
+        // A member that is refused may still learn why from the extension.
+        let extension = checked.is_ok().then(|| {
+            let own = self.notes.trail.position();
+            let finding = theirs.as_ref().ok().map(|theirs| own.examine(&theirs.position()).into());
+            self.extension(&self.notes.for_member(peer.member(), &own, finding))
+        });
+        let admitted = theirs.and_then(|theirs| self.admit_dialer(peer, &theirs, hello.extension));
         let refused_because = admitted.err().unwrap_or_default();
         HelloReply { refused_because, node: self.me.to_bits(), extension, clock_ms: runtime::wall_clock_ms() }
     }
@@ -89,59 +86,82 @@ impl Handshake {
     pub(super) fn finish(&self, to: usize, reply: HelloReply) -> Result<(NodeId, Note), String> {
         let peer = NodeId::from(reply.node);
         let admitted = match reply.extension {
-            Some(extension) if peer.member() == to => self.admit(peer, End::Acceptor, extension),
+            Some(extension) if peer.member() == to => self.admit_acceptor(peer, extension),
             _ => Err(format!("{peer} answered in place of member {to}")),
         };
         let note = if reply.refused_because.is_empty() { admitted } else { Err(reply.refused_because) }?;
         // Only a reply shows that the peer has accepted the stamp which this one replaces.
-        if let Some(lineage) = &self.notes.lineage {
-            lineage.remember(peer, note.stamp);
+        if let Some(stamps) = &self.notes.stamps {
+            stamps.remember(peer, note.stamp);
         }
         Ok((peer, note))
     }
 
-    fn admit(&self, peer: NodeId, end: End, extension: Bytes) -> Result<Note, String> {
+    fn read(&self, extension: &[u8]) -> Result<Note, String> {
         if extension.len() > EXTENSION_BYTES_MAX {
             return Err(format!("the handshake exceeds {EXTENSION_BYTES_MAX} bytes"));
         }
-        check_lists(&extension, notes::LISTS)?;
-        check_lists(&extension, self.hooks.lists())?;
-        let note = Note::decode(&*extension).map_err(|error| error.to_string())?;
+        check_lists(extension, notes::LISTS)?;
+        check_lists(extension, self.hooks.lists())?;
+        Note::decode(extension).map_err(|error| error.to_string())
+    }
+
+    /// A hello has only half of a comparison, so this end may refuse a peer, but never leaves its group.
+    fn admit_dialer(&self, peer: NodeId, note: &Note, extension: Bytes) -> Result<(), String> {
         if self.hooks.is_foreign(&extension) {
             let mut callers = self.notes.foreign_callers.lock();
-            if end == End::Dialer && !note.speaks_only_for_itself && callers.len() < MEMBERS_MAX {
+            if !note.speaks_only_for_itself && callers.len() < MEMBERS_MAX {
                 callers.insert(peer.member());
             }
             return Err(DIFFERENT_GROUPS.into());
         }
-        let has_forked = self.notes.lineage.as_ref().is_some_and(|lineage| self.compare(lineage, &note));
-        if self.notes.is_old_copy() {
-            return Err(format!("member {} runs on an old copy of its data directory", self.me.member()));
-        } else if has_forked {
-            return Err(FORKED.into());
+        if self.is_shown_unknown_stamp(note) {
+            return Err(self.old_copy());
         }
-        self.hooks.admit(peer, extension).map(|()| note)
+        self.admit(peer, note, extension)
     }
 
-    /// Finds out from a member of its group whether this node is an old copy. Returns whether the two have forked.
-    fn compare(&self, lineage: &Lineage, note: &Note) -> bool {
-        // A sabotaged fsync loses entries too, but it is the checkers that have to find that bug.
-        if agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Guarantee::Durability) {
-            return false;
+    fn admit_acceptor(&self, peer: NodeId, extension: Bytes) -> Result<Note, String> {
+        let note = self.read(&extension)?;
+        if self.hooks.is_foreign(&extension) {
+            return Err(DIFFERENT_GROUPS.into());
         }
-        let own = self.notes.trail.position();
-        match &note.position {
-            // The stamps that it has seen may be those of an old copy of this node.
-            Some(theirs) if !self.notes.trail.meet(theirs) => {
-                if must_yield(&own, theirs, !note.speaks_only_for_itself) {
-                    lineage.mark_as_old_copy();
-                }
-                return true;
-            }
-            Some(fenced) if fenced.generation < own.generation => {}
-            _ => lineage.compare(self.me, &note.seen),
+        let serves = if note.speaks_only_for_itself { Peer::Waits } else { Peer::Serves };
+        let finding = note.finding.map(Into::into).unwrap_or_default();
+        match meet(&self.notes.trail.position(), &note.position(), finding, serves) {
+            _ if is_sabotaged() => {}
+            // The stamps that a peer on another branch has seen may be those of an old copy of this node.
+            Meeting::Refuse => return Err(FORKED.into()),
+            Meeting::Link if !self.is_shown_unknown_stamp(&note) => {}
+            Meeting::Link | Meeting::Leave => self.notes.leave(),
         }
-        false
+        self.admit(peer, &note, extension).map(|()| note)
+    }
+
+    fn admit(&self, peer: NodeId, note: &Note, extension: Bytes) -> Result<(), String> {
+        let trail = &self.notes.trail;
+        if !is_sabotaged() {
+            trail.track(|tracker| tracker.hear(peer.member(), &note.position()));
+        }
+        if trail.has_left() {
+            Err(self.old_copy())
+        } else if trail.shuns(peer.member()) {
+            Err(FORKED.into())
+        } else {
+            self.hooks.admit(peer, extension)
+        }
+    }
+
+    /// A peer from before a recovery has seen stamps that the operator has chosen to give up.
+    fn is_shown_unknown_stamp(&self, note: &Note) -> bool {
+        let is_fenced = |theirs| theirs < self.notes.trail.position().generation;
+        self.notes.stamps.as_ref().is_some_and(|stamps| stamps.lacks(self.me, &note.seen))
+            && !note.position.as_ref().is_some_and(|theirs| is_fenced(theirs.generation))
+            && !is_sabotaged()
+    }
+
+    fn old_copy(&self) -> String {
+        format!("member {} runs on an old copy of its data directory", self.me.member())
     }
 
     fn check(&self, hello: &Hello) -> Result<(), String> {
@@ -161,6 +181,12 @@ impl Handshake {
             Ok(())
         }
     }
+}
+
+/// A sabotaged fsync loses entries, just as a rollback does. The chaos tests plant that bug to show that their checkers
+/// find it, so the handshake must not find it first.
+fn is_sabotaged() -> bool {
+    agora_sabotage::fakes_fsync() || agora_sabotage::breaks(Guarantee::Durability)
 }
 
 #[cfg(test)]

@@ -179,6 +179,7 @@ impl Link {
         if control.peer != bulk.peer {
             return Err(Closed::Network("the peer changed its disk during the handshake".into()));
         }
+        self.local.handshake.notes.markers.note_connection();
         let _connected = Connected(self);
         {
             let mut state = self.state.lock();

@@ -104,9 +104,10 @@ impl Links {
         self.0.by_member.read().values().filter_map(|(link, _)| look(&link.state.lock())).collect()
     }
 
-    /// An old copy stops sending at once, although its links last until their next keepalive.
+    /// A member stops sending to a peer that it shuns at once, although the link lasts until its next keepalive.
     fn send<T>(&self, member: usize, send: impl FnOnce(&Connection) -> Option<T>) -> Option<T> {
-        self.of(member, |link| send(link.connection.as_ref().filter(|_| !self.notes().is_old_copy())?))
+        let is_shunned = self.notes().trail.shuns(member);
+        self.of(member, |link| send(link.connection.as_ref().filter(|_| !is_shunned)?))
     }
 
     pub fn notes(&self) -> &Notes {

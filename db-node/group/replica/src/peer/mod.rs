@@ -10,7 +10,7 @@
 //! | `stream`, `watchdog` | the dialer's end of a lane; stall detection |
 //! | `connection` | send queues, and the requests in flight |
 //! | `dial`, `handshake` | opens a stream; decides who is admitted |
-//! | `notes`, `lineage` | what members say about themselves; detection of an old copy of a directory |
+//! | `notes`, `stamps` | what members say about themselves; detection of an old copy of a directory |
 //! | `tap` | tells the recorder of each payload, while somebody traces |
 //! | `framing` | fragments and their acknowledgements |
 //! | `timing`, `clock` | timers from measured round trips; the peers' clocks |
@@ -23,12 +23,12 @@ pub mod framing;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod handshake;
-mod lineage;
 mod link;
 mod links;
 mod log_throttle;
 mod node_id;
 mod notes;
+mod stamps;
 mod stream;
 mod tap;
 mod timing;
@@ -38,11 +38,11 @@ pub use accept::{Handler, PeerService};
 pub use connection::LinkError;
 pub use dial::{Dial, Lane, Packets, Replies, Tcp};
 pub use handshake::{Handshake, Hooks};
-pub use lineage::Lineage;
 pub use links::{Heard, Links};
 pub use log_throttle::LogThrottle;
 pub use node_id::NodeId;
 pub use notes::{Fitness, Notes};
+pub use stamps::Stamps;
 pub use tap::{Describe, Payload};
 pub use timing::{Pacing, Timers, Timing};
 

@@ -3,20 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use agora_identity::copies::GAPS_MAX;
+use agora_lineage::Position;
 use agora_proto::alarm::Kind;
-use agora_proto::repair::Position;
+use agora_proto::{lineage, repair};
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::lineage::{Lineage, Seen};
+use super::stamps::{Seen, Stamps};
 use crate::alarms::Alarms;
 use crate::lists::{List, MEMBERS_MAX};
+use crate::markers::Markers;
 use crate::trail::Trail;
 use crate::wal::Writer;
 
-pub(super) const LISTS: &[List] =
-    &[List::new("stamps", &[101], MEMBERS_MAX), List::new("gaps", &[107, 7], GAPS_MAX)];
+pub(super) const LISTS: &[List] = &[
+    List::new("stamps", &[101], MEMBERS_MAX),
+    List::new("branches", &[107, 12, 1], Position::SUMMARY_BRANCHES),
+];
 
 /// Appended to the protocol's part of the handshake, to which these are unknown fields. A peer may send none.
 #[derive(Clone, PartialEq, Message)]
@@ -39,8 +42,12 @@ pub struct Note {
     /// The sender does not speak for its group: it has no quorum, or the group may not be the shop's.
     #[prost(bool, tag = "106")]
     pub(super) speaks_only_for_itself: bool,
+    /// A summary of the sender's position.
     #[prost(message, optional, tag = "107")]
-    pub(super) position: Option<Position>,
+    pub(super) position: Option<repair::Position>,
+    /// Only in a reply: what the sender has found out about the position in the hello.
+    #[prost(message, optional, tag = "108")]
+    pub(super) finding: Option<lineage::Finding>,
 }
 
 /// How fit a node is to lead, in ascending order.
@@ -60,6 +67,10 @@ impl Note {
         Note { applied: self.applied.and(self.applied.max(earlier.applied)), ..self }
     }
 
+    pub(super) fn position(&self) -> Position {
+        self.position.as_ref().map_or_else(Position::unknown, Into::into)
+    }
+
     pub fn fitness(&self) -> Fitness {
         match (self.is_damaged, self.is_alarmed) {
             (true, _) => Fitness::Damaged,
@@ -73,9 +84,10 @@ impl Note {
 #[derive(Default)]
 pub struct Notes {
     pub alarms: Alarms,
-    /// A simulated disk has none.
-    pub(super) lineage: Option<Lineage>,
-    pub(super) trail: Trail,
+    /// A simulation may leave them out, to test what happens before a peer shows one.
+    pub(super) stamps: Option<Stamps>,
+    pub(crate) trail: Trail,
+    pub(crate) markers: Markers,
     /// The member ids of the nodes of other groups that have called this one while they served.
     pub(super) foreign_callers: Mutex<BTreeSet<usize>>,
     has_quorum: AtomicBool,
@@ -84,8 +96,11 @@ pub struct Notes {
 }
 
 impl Notes {
-    pub fn new(lineage: Lineage, trail: Trail) -> Notes {
-        Notes { lineage: Some(lineage), trail, ..Notes::default() }
+    pub fn new(stamps: Option<Stamps>, trail: Trail) -> Notes {
+        if stamps.as_ref().is_some_and(Stamps::is_old_copy) {
+            trail.leave();
+        }
+        Notes { stamps, trail, ..Notes::default() }
     }
 
     pub(crate) fn update(&self, applied: u64, snapshot_bytes: u64) {
@@ -101,22 +116,28 @@ impl Notes {
         self.common().fitness()
     }
 
-    /// Such a node exchanges nothing with its peers, so it neither votes nor counts in a quorum.
-    pub(crate) fn is_old_copy(&self) -> bool {
-        self.lineage.as_ref().is_some_and(Lineage::is_old_copy)
+    /// Leaves the group for good: a restart does not undo it.
+    pub(super) fn leave(&self) {
+        self.trail.leave();
+        self.stamps.iter().for_each(Stamps::mark_as_old_copy);
     }
 
-    /// Keeps the lineage current in the WAL.
-    pub async fn store_lineage(&self, writer: &Writer) {
-        if let Some(lineage) = &self.lineage {
-            lineage.run(writer, || self.applied.load(Ordering::Relaxed)).await;
+    /// Keeps the stamps and the last commit current in the WAL.
+    pub async fn store_stamps(&self, writer: &Writer) {
+        if let Some(stamps) = &self.stamps {
+            stamps.run(writer, &self.trail, || self.applied.load(Ordering::Relaxed)).await;
         }
     }
 
-    pub(super) fn for_member(&self, member: usize) -> Note {
-        let stamps = self.lineage.as_ref().map(|lineage| (lineage.stamp(), lineage.seen_of(member)));
+    pub(super) fn for_member(
+        &self,
+        member: usize,
+        own: &Position,
+        finding: Option<lineage::Finding>,
+    ) -> Note {
+        let stamps = self.stamps.as_ref().map(|stamps| (stamps.stamp(), stamps.seen_of(member)));
         let (stamp, seen) = stamps.unwrap_or_default();
-        Note { stamp, seen, position: self.lineage.as_ref().map(|_| self.trail.position()), ..self.common() }
+        Note { stamp, seen, position: Some((&own.summary()).into()), finding, ..self.common() }
     }
 
     fn common(&self) -> Note {

@@ -20,6 +20,9 @@ pub enum ReplicaError {
     /// The records to install could not be read.
     #[error("the records to install can't be read: {0}")]
     Unreadable(String),
+    /// To install a peer's snapshot could lose writes.
+    #[error("{0}")]
+    Refused(&'static str),
 }
 
 impl ReplicaError {

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::time::Duration;
 
+use agora_lineage::{Entry, is_marker};
 use agora_machine::{HistoryRows, Malformed, Record, Timestamp};
 use agora_storage::StateStore;
 use bytes::Bytes;
@@ -30,6 +31,7 @@ pub use self::error::ReplicaError;
 use self::history::{Alarm, catch_history_failure};
 pub use self::store::LoadedState;
 use self::store::Store;
+use crate::branches::Branches;
 use crate::handle::{Command, Failure, GroupHandle, Query};
 use crate::log_clock::LogClock;
 use crate::machine::{AnyMachine, FrozenState, MachineKind};
@@ -82,6 +84,7 @@ struct Core {
     measuring: Mutex<()>,
     awaited: Mutex<Option<Awaited>>,
     clock: LogClock,
+    trail: Trail,
     news: News,
 }
 
@@ -152,22 +155,22 @@ pub struct Applying<'a> {
 }
 
 impl Applying<'_> {
-    pub fn trail(&self) -> &Trail {
-        &self.replica.core.clock.trail
-    }
-
-    /// See [`Replica::apply`].
-    pub fn apply(self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
+    /// Applies log entries, each given with its log time. `batch` has their commands. See [`Replica::apply`].
+    pub fn apply(
+        self,
+        entries: &[(Entry, Timestamp)],
+        batch: &[(Timestamp, Bytes)],
+        position: Vec<u8>,
+    ) -> Result<Vec<Bytes>, ReplicaError> {
         let Applying { replica: Replica { core, saver, .. }, mut state } = self;
         if state.poisoned {
             return Err(ReplicaError::Torn);
         }
         state.poisoned = true;
-        let responses = catch_history_failure(|| state.machine.apply_all(batch))?;
+        let responses = catch_history_failure(|| core.apply_to(&mut *state.machine, entries, batch))?;
         state.poisoned = false;
-        core.clock.trail.follow(&*state.machine, batch, !core.clock.is_synchronized());
+        core.trail.follow(&*state.machine, entries.last().map(|(entry, _)| entry));
         core.clock.observe(&*state.machine);
-        core.news.publish(state.machine.news());
         state.position = Some(position);
         state.unsaved = true;
         state.unsaved_commands += batch.len();
@@ -235,8 +238,9 @@ impl Replica {
                 files.note_damage(error);
             }
         })?;
-        let clock = LogClock::new(Trail::new(disk.files().and_then(StateStore::noted_position)));
-        clock.trail.jump(&*machine);
+        let trail = Trail::new(kind.is_write, disk.files().and_then(StateStore::noted_position));
+        trail.follow(&*machine, None);
+        let clock = LogClock::default();
         clock.observe(&*machine);
         let core = Arc::new(Core {
             kind,
@@ -250,6 +254,7 @@ impl Replica {
             measuring: Mutex::default(),
             awaited: Mutex::default(),
             clock,
+            trail,
             news: News::default(),
         });
         let saver = Arc::new(Saver::spawn(Arc::clone(&core)));
@@ -305,6 +310,10 @@ impl Replica {
         &self.core.clock
     }
 
+    pub fn trail(&self) -> &Trail {
+        &self.core.trail
+    }
+
     /// The handle of this replica's group, and the queues from which the protocol takes its calls.
     pub fn handle(
         &self,
@@ -332,13 +341,13 @@ impl Replica {
         self.core.read().position.clone()
     }
 
-    /// Applies commands in order, and advances to `position`. Must not be called concurrently. A panic in the
-    /// state machine propagates, and poisons the replica.
+    /// Applies commands that are in no log, in order, and advances to `position`. Must not be called concurrently. A panic
+    /// in the state machine propagates, and poisons the replica.
     ///
     /// # Errors
     /// The state store has failed, or the replica is poisoned.
     pub fn apply(&self, batch: &[(Timestamp, Bytes)], position: Vec<u8>) -> Result<Vec<Bytes>, ReplicaError> {
-        self.lock().apply(batch, position)
+        self.lock().apply(&[], batch, position)
     }
 
     pub fn lock(&self) -> Applying<'_> {
@@ -414,6 +423,27 @@ impl Replica {
         Ok(position)
     }
 
+    /// Call it before the protocol adds to the log. It withdraws the promise of [`Replica::seal`].
+    ///
+    /// # Errors
+    /// The disk has failed.
+    pub fn unseal(&self) -> Result<(), ReplicaError> {
+        Ok(self
+            .core
+            .disk
+            .files()
+            .map_or(Ok(()), |files| files.replace_position(&self.core.trail.for_file()))?)
+    }
+
+    /// Call it once the protocol has stopped. The file `position` then says all that the directory holds, which counts if
+    /// the next start can't read the stores.
+    pub fn seal(&self) {
+        // A save that is in flight would overwrite it.
+        let _store = self.core.store.lock();
+        self.core.trail.finish();
+        self.core.disk.files().inspect(|files| files.note_position(&self.core.trail.for_file()));
+    }
+
     /// A consistent copy of the state with its position, taken in constant time.
     pub fn snapshot(&self) -> Snapshot {
         self.core.read().snapshot()
@@ -443,6 +473,18 @@ impl Replica {
         self.install_loaded(self.load(records)?, position)
     }
 
+    /// Checks that a peer's snapshot at `index`, which is later than the state, may replace it.
+    ///
+    /// # Errors
+    /// The snapshot is not known to have all writes of the state.
+    pub fn admit(&self, snapshot: &LoadedState, index: u64) -> Result<(), ReplicaError> {
+        let lineage = snapshot.machine.branches().lineage();
+        if lineage.head().is_some_and(|head| head.is_recorded() && head.index != index) {
+            return Err(ReplicaError::Refused("the snapshot's branches do not end at its position"));
+        }
+        self.core.trail.admit_snapshot(lineage).map_err(ReplicaError::Refused)
+    }
+
     /// Builds a state beside this one, for [`Replica::install_loaded`].
     pub fn load<E: ToString>(
         &self,
@@ -458,7 +500,7 @@ impl Replica {
         store.failed = None;
         // The new state may have any size.
         self.core.unmeasured_bytes.store(u64::MAX / 2, Ordering::Relaxed);
-        self.core.clock.trail.jump(&*state.machine);
+        self.core.trail.follow(&*state.machine, None);
         self.core.clock.observe(&*state.machine);
         // Closing the old history store may take long, so do it after releasing the lock.
         let _old =
@@ -505,6 +547,31 @@ impl Core {
         state
     }
 
+    fn apply_to(
+        &self,
+        machine: &mut dyn AnyMachine,
+        entries: &[(Entry, Timestamp)],
+        batch: &[(Timestamp, Bytes)],
+    ) -> Vec<Bytes> {
+        let apply = |machine: &mut dyn AnyMachine, commands| {
+            let responses = machine.apply_all(commands);
+            self.news.publish(machine.news());
+            responses
+        };
+        let is_recorded = machine.branches().lineage().is_recorded();
+        let Some(first) = entries.iter().position(|(entry, _)| !is_recorded && entry.has_marker) else {
+            machine.branches_mut().extend(entries);
+            return apply(machine, batch);
+        };
+        // The record begins here. Replicas batch the log differently, so each looks at its state right at the marker.
+        let (before, rest) = batch.split_at(batch.iter().take_while(|(_, it)| !is_marker(it)).count());
+        let mut responses = apply(machine, before);
+        *machine.branches_mut() = Branches::unrecorded(machine.has_user_data());
+        machine.branches_mut().extend(&entries[first..]);
+        responses.extend(apply(machine, rest));
+        responses
+    }
+
     fn is_deleted(&self) -> bool {
         self.disk.files().is_some_and(StateStore::is_deleted)
     }
@@ -533,7 +600,7 @@ impl Core {
             .then(|| tables.into_iter().map(|rows| rows.clone()).collect());
         drop(state);
         // First, so that no stored state is ahead of it.
-        self.disk.files().inspect(|files| files.note_position(&self.clock.trail.position()));
+        self.disk.files().inspect(|files| files.note_position(&self.trail.for_file()));
         let saved = store.commit(&changes, &position).and_then(|bytes| {
             self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed);
             match flushed.as_ref().map_or(Ok(()), |tables| store.flush(tables)) {

@@ -16,7 +16,7 @@ use crate::runtime::Thread;
 /// After this long without a write, the log records that its end is durable. Doing so after each fsync would slow every write.
 const IDLE: Duration = Duration::from_millis(100);
 /// Metadata that no step of either protocol waits for.
-const BOOKKEEPING: [&str; 4] = ["lineage", "committed", "base", "purged-log-id"];
+const BOOKKEEPING: [&str; 5] = ["lineage", "commit", "committed", "base", "purged-log-id"];
 
 /// Callers bound their writes in flight. Dropping it blocks until the queue is written.
 pub struct Writer {

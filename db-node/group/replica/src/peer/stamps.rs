@@ -7,18 +7,18 @@
 //! - Each start skips a random number of stamps, so a copy can't catch up with the original by running or restarting.
 //! - A peer takes a new stamp only from a node that has accepted the previous one, so the evidence is never overwritten.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use agora_storage::{Log, LogBatch, StorageError};
+use agora_storage::{LogBatch, StorageError};
 use parking_lot::Mutex;
 use prost::Message;
-use rand::Rng;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
 use super::node_id::NodeId;
-use crate::wal::{Batch, Outcome, Write, Writer};
+use crate::runtime;
+use crate::trail::Trail;
+use crate::wal::{Batch, LogDisk, Outcome, Write, Writer};
 
 /// The WAL's metadata key.
 const META_KEY: &str = "lineage";
@@ -63,8 +63,9 @@ impl Record {
         self.runs.last().map_or(0, |run| run.last)
     }
 
-    fn begin_run(&mut self, random: &mut impl Rng) {
-        let first = self.stamp().saturating_add(random.random_range(SKIPPED_STAMPS));
+    fn begin_run(&mut self, random: u64) {
+        let skipped = SKIPPED_STAMPS.start + random % (SKIPPED_STAMPS.end - SKIPPED_STAMPS.start);
+        let first = self.stamp().saturating_add(skipped);
         self.runs.push(Run { first, last: first });
         self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX));
     }
@@ -84,27 +85,21 @@ impl Record {
 }
 
 /// A directory's own stamps, and those of its peers.
-pub struct Lineage {
+pub struct Stamps {
     /// Its runs are durable. The rest may be ahead of the disk.
     record: Mutex<Record>,
-    /// Repeats the record's flag, because every message checks it.
-    is_old_copy: AtomicBool,
     store_now: Notify,
 }
 
-impl Lineage {
+impl Stamps {
     /// Begins a run. Call it before the log has a [`Writer`]. Blocks.
-    pub fn open(log: &Log) -> Result<Lineage, StorageError> {
+    pub fn open(log: &dyn LogDisk) -> Result<Stamps, StorageError> {
         let mut record =
             log.meta(META_KEY).and_then(|bytes| Record::decode(&*bytes).ok()).unwrap_or_default();
-        record.begin_run(&mut rand::rng());
+        record.begin_run(runtime::random_id() as u64);
         log.write(LogBatch { meta: vec![(META_KEY, Some(record.encode_to_vec()))], ..LogBatch::default() })?;
         log.sync()?;
-        Ok(Lineage {
-            is_old_copy: record.is_old_copy.into(),
-            record: record.into(),
-            store_now: Notify::new(),
-        })
+        Ok(Stamps { record: record.into(), store_now: Notify::new() })
     }
 
     pub(super) fn stamp(&self) -> u64 {
@@ -112,7 +107,7 @@ impl Lineage {
     }
 
     pub(super) fn is_old_copy(&self) -> bool {
-        self.is_old_copy.load(Ordering::Relaxed)
+        self.record.lock().is_old_copy
     }
 
     /// The stamps of all disks that this member has had.
@@ -121,18 +116,13 @@ impl Lineage {
         record.peers.iter().filter(|seen| NodeId::from(seen.node).member() == member).copied().collect()
     }
 
-    /// Compares this directory with what a peer has seen of it.
-    pub(super) fn compare(&self, me: NodeId, seen: &[Seen]) {
-        let is_unknown =
-            |seen: &Seen| seen.node == me.to_bits() && !self.record.lock().may_have_issued(seen.stamp);
-        if seen.iter().any(is_unknown) {
-            self.mark_as_old_copy();
-        }
+    /// Whether a peer has seen a stamp of this disk that this directory never issued.
+    pub(super) fn lacks(&self, me: NodeId, seen: &[Seen]) -> bool {
+        seen.iter().any(|seen| seen.node == me.to_bits() && !self.record.lock().may_have_issued(seen.stamp))
     }
 
     pub(super) fn mark_as_old_copy(&self) {
         self.record.lock().is_old_copy = true;
-        self.is_old_copy.store(true, Ordering::Relaxed);
         self.store_now.notify_one();
     }
 
@@ -151,7 +141,7 @@ impl Lineage {
     }
 
     /// Issues stamps while `applied` changes, and stores the record, until the WAL fails.
-    pub(super) async fn run(&self, writer: &Writer, applied: impl Fn() -> u64) {
+    pub(super) async fn run(&self, writer: &Writer, trail: &Trail, applied: impl Fn() -> u64) {
         let (mut stored, mut stamped_at) = (None, applied());
         loop {
             let _ = timeout(PERIOD, self.store_now.notified()).await;
@@ -164,7 +154,7 @@ impl Lineage {
             }
             if stored.as_ref() != Some(&next) {
                 let (done, outcome) = oneshot::channel();
-                writer.submit(Store { record: next.encode_to_vec(), done });
+                writer.submit(Store { record: next.encode_to_vec(), trail: trail.clone(), done });
                 // The protocol's next write reports a failure.
                 let Ok(Ok(())) = outcome.await else { return };
                 self.record.lock().runs.clone_from(&next.runs);
@@ -176,12 +166,15 @@ impl Lineage {
 
 struct Store {
     record: Vec<u8>,
+    trail: Trail,
     done: oneshot::Sender<Outcome>,
 }
 
 impl Write for Store {
     fn encode(&self, batch: &mut Batch) {
         batch.set(META_KEY, self.record.clone());
+        // The last commit before a pause has no later entry to be stored with.
+        self.trail.store_commit(batch);
     }
 
     fn complete(self: Box<Self>, outcome: Outcome) {
@@ -192,8 +185,8 @@ impl Write for Store {
 
 #[cfg(test)]
 mod tests {
-    use rand::SeedableRng;
     use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
 
     use super::*;
 
@@ -204,7 +197,7 @@ mod tests {
         for step in 0..6 * RUNS_MAX {
             copies.push(original.clone());
             if step % 3 == 0 {
-                original.begin_run(&mut random)
+                original.begin_run(random.random())
             } else {
                 original.issue()
             }
@@ -212,7 +205,7 @@ mod tests {
         }
         for (made_at, mut copy) in copies.into_iter().enumerate() {
             for _ in 0..random.random_range(1..RUNS_MAX) {
-                copy.begin_run(&mut random);
+                copy.begin_run(random.random());
                 (0..9).for_each(|_| copy.issue());
             }
             for (step, stamp) in stamps.iter().enumerate() {
@@ -227,20 +220,21 @@ mod tests {
         let identity =
             agora_storage::Identity { cluster: "c".into(), node: "n".into(), database: "d".into() };
         let log = agora_storage::Directory::open(root.path(), &identity).unwrap().log();
-        let (lineage, applied) = (Lineage::open(&log).unwrap(), std::cell::Cell::new(0));
-        let (writer, first) = (Writer::spawn(std::sync::Arc::new(log.clone())).unwrap(), lineage.stamp());
-        lineage.remember(NodeId::new(1, 1), SKIPPED_STAMPS.start);
+        let (stamps, applied) = (Stamps::open(&log).unwrap(), std::cell::Cell::new(0));
+        let (writer, first) = (Writer::spawn(std::sync::Arc::new(log.clone())).unwrap(), stamps.stamp());
+        stamps.remember(NodeId::new(1, 1), SKIPPED_STAMPS.start);
+        let trail = Trail::default();
         let advanced = async {
-            while lineage.stamp() == first {
+            while stamps.stamp() == first {
                 tokio::task::yield_now().await;
             }
         };
         tokio::select! {
-        () = lineage.run(&writer, || applied.replace(applied.get() + 1)) => panic!("the log failed"),
+        () = stamps.run(&writer, &trail, || applied.replace(applied.get() + 1)) => panic!("the log failed"),
         () = advanced => {}
         }
-        let restarted = Lineage::open(&log).unwrap();
-        assert!(restarted.record.lock().may_have_issued(lineage.stamp()));
-        assert_eq!(restarted.seen_of(1), lineage.seen_of(1));
+        let restarted = Stamps::open(&log).unwrap();
+        assert!(restarted.record.lock().may_have_issued(stamps.stamp()));
+        assert_eq!(restarted.seen_of(1), stamps.seen_of(1));
     }
 }
