@@ -6,6 +6,7 @@ mod bench;
 mod clocks;
 mod closed;
 mod common;
+mod copies;
 mod damage;
 mod dedup;
 mod demo;

@@ -502,6 +502,34 @@ async fn a_node_repairs_itself_before_its_group_records_branches() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn no_snapshot_overwrites_writes_from_before_the_first_marker() {
+    join_all(DATABASES.map(async |role| {
+        let mut group = Members::new(role, 3);
+        group.nodes.file.log.max_cluster_version = Some(BRANCHES - 1);
+        group.nodes.file.history.scrub_interval_s = 1;
+        group.names.iter().for_each(|name| group.nodes.set_cluster_file(name, &group.nodes.file));
+        group.open().await;
+        let status =
+            async |group: &Members, at: usize| group.nodes.status(&group.names[at], true).await.unwrap();
+        let written = status(&group, 1).await.applied.max(status(&group, 2).await.applied);
+        until("it has the writes", async || status(&group, 0).await.applied >= written).await;
+        group.nodes.signal(&group.names[0], "-TERM");
+        group.nodes.ended(&group.names[0]);
+        group.write(1).await;
+        let missed = status(&group, 1).await.applied.max(status(&group, 2).await.applied);
+        group.write(1).await;
+        for at in [1, 2] {
+            until("the log is purged", async || status(&group, at).await.first > missed).await;
+        }
+        group.start(&[0]);
+        group.until_repaired(0, 1).await;
+        assert!(group.repairs(0)[0].has_old_data());
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_instance_of_a_moved_node_is_not_granted_a_repair() {
     let mut group = Members::opened(Role::Product, 3).await;
     let (mut moved, elsewhere) = (group.nodes.file.clone(), Members::new(Role::Product, 1));

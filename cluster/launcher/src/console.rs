@@ -1,5 +1,7 @@
 //! The console's buttons: faults, wipes and audits.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -65,14 +67,11 @@ impl Launcher for Cluster {
     }
 
     async fn wipe(&self, name: &str) -> anyhow::Result<()> {
+        // The button asks to delete the data that the node has now. What was set aside earlier may be a last copy.
+        let earlier = replaced_directories(&self.config().data, name).await?;
         self.replace_node(name, REJOIN_TIMEOUT).await?;
-        // Also deletes the leftovers of wipes that timed out.
-        let (data, prefix) = (self.config().data.clone(), format!("{name}.replaced-"));
-        let mut entries = tokio::fs::read_dir(data).await?;
-        while let Some(entry) = entries.next_entry().await? {
-            if entry.file_name().to_string_lossy().starts_with(&prefix) {
-                tokio::fs::remove_dir_all(entry.path()).await.context("can't delete the old data")?;
-            }
+        for path in replaced_directories(&self.config().data, name).await?.difference(&earlier) {
+            tokio::fs::remove_dir_all(path).await.context("can't delete the old data")?;
         }
         Ok(())
     }
@@ -119,4 +118,13 @@ impl Launcher for Cluster {
         };
         Ok(Finding { passed: balanced, headline: headline.into(), detail })
     }
+}
+
+async fn replaced_directories(data: &Path, name: &str) -> std::io::Result<BTreeSet<PathBuf>> {
+    let (prefix, mut found) = (format!("{name}.replaced-"), BTreeSet::new());
+    let mut entries = tokio::fs::read_dir(data).await?;
+    while let Some(entry) = entries.next_entry().await? {
+        found.extend(entry.file_name().to_string_lossy().starts_with(&prefix).then(|| entry.path()));
+    }
+    Ok(found)
 }

@@ -5,7 +5,7 @@ use agora_clients::{BuyerClient, Cents, SellerClient};
 
 use super::*;
 use crate::common::{cluster, refused, text, until_refused, until_replicas_agree};
-use crate::market::{card, lamp, sign_up};
+use crate::market::{card, lamp, sign_up, until_version};
 
 /// Crashes the cluster, and restarts it with one database recovered from `survivor`, although its peers are later.
 fn recover(mut launcher: Launcher, survivor: &str, data: &Path) -> Launcher {
@@ -96,4 +96,28 @@ async fn a_store_is_recovered_from_its_latest_copy_once_that_has_stopped() {
     }
     let _launcher = Launcher::start(&["--data", arg(&file.data)]);
     assert_eq!(seller.items(&Page::default()).await.unwrap().items.len(), 2);
+}
+
+#[test]
+fn a_recovery_asks_before_it_passes_over_an_unreadable_copy_unless_that_had_stopped_cleanly() {
+    for has_crashed in [true, false] {
+        let root = tempfile::tempdir().unwrap();
+        let (file, into) = (shop(1, 3, &root.path().join("data")), root.path().join("new"));
+        let mut launcher = Launcher::up(&write(&file, root.path()));
+        until_version(&file, agora_machine::CLUSTER_VERSION);
+        until_replicas_agree("product", 3, &file.data);
+        if has_crashed {
+            launcher.crash();
+        } else {
+            done(&["stop"], &file.data);
+            assert_eq!(launcher.ended(), Some(0));
+        }
+        fs::write(file.data_of("product-2").join("identity"), "corrupt").unwrap();
+        let recover = ["recover", "product", "--into", arg(&into), "--accept-loss"];
+        if has_crashed {
+            let why = refused(&recover[..4], &file.data);
+            assert!(why.contains("(product-2) may be later") && why.contains("--accept-loss"), "{why}");
+        }
+        done(&recover[..4 + usize::from(has_crashed)], &file.data);
+    }
 }

@@ -25,11 +25,11 @@ impl CustomerDb {
             Err(Malformed(why)) => return respond(Err(Refusal::new(Code::MalformedRequest, why))),
         };
         let row = command_row(&change);
-        self.system.note(row.effect);
         // Before deduplication: the build that logged this may not have known the command, and recorded nothing.
         if let Err(too_new) = self.system.require(row.since) {
             return respond(Err(too_new));
         }
+        self.system.note(row.effect);
         if let Some(throttled) = self.throttled(now, &change) {
             return respond(Ok(Body::Throttled(throttled)));
         }

@@ -30,8 +30,8 @@ impl StateMachine for CustomerDb {
     }
 
     fn is_write(command: &[u8]) -> bool {
-        let body = Command::peek(command).and_then(|it| it.body);
-        body.is_some_and(|body| command_row(&body).effect == Effect::Write)
+        let call = Command::peek(command);
+        call.is_some_and(|call| call.body.is_none_or(|body| command_row(&body).effect == Effect::Write))
     }
 
     fn command_sender(command: &[u8]) -> Sender {

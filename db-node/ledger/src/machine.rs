@@ -32,8 +32,8 @@ impl StateMachine for Ledger {
     }
 
     fn is_write(command: &[u8]) -> bool {
-        let body = Command::peek(command).and_then(|it| it.body);
-        body.is_some_and(|body| command_row(&body).effect == Effect::Write)
+        let call = Command::peek(command);
+        call.is_some_and(|call| call.body.is_none_or(|body| command_row(&body).effect == Effect::Write))
     }
 
     fn command_sender(command: &[u8]) -> Sender {
@@ -127,8 +127,8 @@ impl StateMachine for Ledger {
 impl Ledger {
     fn execute(&mut self, command: command::Body) -> Result<Body, Refusal> {
         let row = command_row(&command);
-        self.system.note(row.effect);
         self.system.require(row.since)?;
+        self.system.note(row.effect);
         if row.on_full_disk == OnFullDisk::Refused {
             self.system.check_disk_space()?;
         }

@@ -26,8 +26,10 @@ pub struct Finding {
     pub writes: Holds,
     /// Whether it has every entry that the other has applied.
     pub applied: Holds,
-    /// Whether a protocol would mistake the other's entries for its own, or prefer them to those that it has applied.
+    /// Whether the two have different entries with the same index and era.
     pub is_contradicted: bool,
+    /// Whether the other's tail would win an election against entries that this copy has applied.
+    pub is_outranked: bool,
 }
 
 /// The writes of one copy, relative to those of another.
@@ -52,6 +54,8 @@ pub enum Logs {
     OneLine,
     /// They can never become equal. That takes a rollback, or two groups.
     Forked,
+    /// The tail of one would win an election against entries that the other has applied.
+    Disputed,
     /// One has not reached its first marker.
     Unrecorded,
     /// One is so far ahead that it has forgotten the other's branch.
@@ -89,6 +93,7 @@ impl Comparison {
         let logs = match (by_other.applied, by_copy.applied) {
             _ if by_copy.is_contradicted || by_other.is_contradicted => Logs::Forked,
             (Holds::No, Holds::No) => Logs::Forked,
+            _ if by_copy.is_outranked || by_other.is_outranked => Logs::Disputed,
             (Holds::Yes, _) | (_, Holds::Yes) => Logs::OneLine,
             _ if copy.is_recorded() && other.is_recorded() => Logs::Forgotten,
             _ => Logs::Unrecorded,
@@ -138,10 +143,12 @@ impl Position {
         let applied = other.applied.map_or(Holds::Yes, |applied| self.log.holds(applied));
         let tail = if self.log.contradicts_log(&other.log) {
             Tail::Spliced
-        } else if applied == Holds::Yes {
-            self.judge_tail_of(other)
         } else {
-            Tail::Open
+            match applied {
+                Holds::Yes => self.judge_tail_of(other),
+                Holds::No => Tail::Open,
+                Holds::Unknown => Tail::Unplaced,
+            }
         };
         let writes = match (other.log.last_write(), tail) {
             (None, _) => Holds::Yes,
@@ -149,7 +156,9 @@ impl Position {
             (Some(write), _) if write.is_recorded() && self.log.last_write() == Some(write) => Holds::Yes,
             (Some(write), _) if applied == Holds::Yes && write.index <= other.applied_index() => Holds::Yes,
             (Some(_), Tail::Overruled) => Holds::Yes,
-            (Some(write), Tail::Outranking) if self.log.holds(write) == Holds::No => Holds::Unknown,
+            (Some(write), Tail::Outranking | Tail::Unplaced) if self.log.holds(write) == Holds::No => {
+                if write.index > other.applied_index() { Holds::Unknown } else { Holds::No }
+            }
             (Some(write), _) => self.log.holds(write),
         };
         let writes = match writes {
@@ -157,7 +166,12 @@ impl Position {
             Holds::No if !self.is_complete => Holds::Unknown,
             writes => writes,
         };
-        Finding { writes, applied, is_contradicted: matches!(tail, Tail::Spliced | Tail::Outranking) }
+        Finding {
+            writes,
+            applied,
+            is_contradicted: tail == Tail::Spliced,
+            is_outranked: tail == Tail::Outranking,
+        }
     }
 
     /// This log must hold all that the other has applied.
@@ -181,7 +195,9 @@ impl Position {
 enum Tail {
     /// They may be committed.
     Open,
-    /// A later era has gone on without them. By the rules of both protocols, they were never committed.
+    /// The record does not show what they follow, so nobody can tell whether they were overruled.
+    Unplaced,
+    /// A later era has gone on without them. Unless a quorum was rolled back, they were never committed.
     Overruled,
     /// This log has other entries with the same index and era, which only a rollback can cause.
     Spliced,

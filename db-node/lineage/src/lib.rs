@@ -21,8 +21,8 @@
 //!
 //! 1. A lineage follows from the committed entries alone, so it is equal on all replicas at one index.
 //! 2. Its branches are consecutive: each begins right after the one before. [`Lineage::push`] asserts that.
-//! 3. A branch's id is a hash of its first entry and of all that came before. Two logs with the same branch are equal up
-//!    to its start.
+//! 3. A branch's id is a hash of its first entry and of all back to the log's first marker. Two logs with the same branch
+//!    are equal from that marker up to its start.
 //! 4. Entries that were in flight at a rollback can still extend the old branch before the marker ends it. So each branch
 //!    keeps the digests of its last [`DIGESTS_MAX`] entries, and those are compared one by one.
 //! 5. What is forgotten, unreadable or from before the first marker is [`Holds::Unknown`], and never counts as held.

@@ -74,6 +74,10 @@ pub fn meet(own: &Position, theirs: &Position, by_peer: Finding, peer: Peer) -> 
     match (comparison.generation, next_step(comparison), peers_step) {
         (Ordering::Greater, ..) => Meeting::Refuse,
         (Ordering::Less, ..) => Meeting::Leave,
+        // The dispute ends by itself if the member that is outranked was only catching up.
+        _ if comparison.logs == Logs::Disputed && !(by_peer.is_outranked && peer == Peer::Serves) => {
+            Meeting::Refuse
+        }
         // This member lacks writes, so it must not answer for the store.
         (_, Step::Choose, _) | (_, Step::GiveUp, Step::GoOnFromIt) => Meeting::Leave,
         // Neither is known to be the better copy, so the one without a group gives way.
@@ -87,7 +91,7 @@ pub fn meet(own: &Position, theirs: &Position, by_peer: Finding, peer: Peer) -> 
 pub enum Install {
     /// The snapshot has every write of the state that it replaces.
     Overwrite,
-    /// The two have forked. The next handshake decides who leaves.
+    /// The snapshot is no later than the state, or the two have forked. In that case the next handshake decides who leaves.
     Refuse,
     /// The snapshot is not known to have this member's writes. The member leaves, so that a repair sets them aside.
     Leave,

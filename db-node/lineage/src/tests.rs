@@ -54,6 +54,10 @@ impl Member {
         next_step(compare(&self.position(), &other.position()))
     }
 
+    fn installs(&self, donor: &Member) -> Install {
+        self.tracker.check_snapshot(&donor.log, donor.position().last_index())
+    }
+
     fn meets(&self, other: &Member, peer: Peer) -> Meeting {
         let (own, theirs) = (self.position(), other.position());
         meet(&own, &theirs.summary(), theirs.examine(&own.summary()), peer)
@@ -73,9 +77,14 @@ fn the_example_of_the_manual_has_diverged() {
         (Relation::Diverged, Logs::Forked, Step::Choose)
     );
     assert_eq!([a.meets(&b, Peer::Waits), b.meets(&a, Peer::Waits)], [Meeting::Leave; 2]);
-    assert_eq!(a.tracker.check_snapshot(&b.log), Install::Refuse);
-    assert_eq!(common().tracker.check_snapshot(&b.log), Install::Overwrite);
+    assert_eq!(a.installs(&b), Install::Refuse);
+    assert_eq!(common().installs(&b), Install::Overwrite);
     assert_eq!([common().meets(&a, Peer::Serves), b.meets(&common(), Peer::Waits)], [Meeting::Link; 2]);
+}
+
+#[test]
+fn a_snapshot_that_the_log_has_overtaken_is_only_declined() {
+    assert_eq!(common().applies("x").installs(&common()), Install::Refuse);
 }
 
 #[test]
@@ -109,7 +118,7 @@ fn a_tail_may_be_truncated_by_a_later_era_but_not_spliced_in_its_own() {
         (a.meets(&rolled_back, Peer::Serves), a.step(&rolled_back)),
         (Meeting::Refuse, Step::GoOnFromIt)
     );
-    assert_eq!(a.tracker.check_snapshot(&rolled_back.log), Install::Refuse);
+    assert_eq!(a.installs(&rolled_back), Install::Refuse);
 }
 
 #[test]
@@ -121,6 +130,7 @@ fn a_tail_that_would_win_against_applied_entries_is_set_aside() {
         [Meeting::Refuse, Meeting::Leave]
     );
     assert_eq!(group.meets(&a, Peer::Waits), Meeting::Refuse);
+    assert_eq!(common().in_era(2).stores(".").meets(&group, Peer::Waits), Meeting::Refuse);
 }
 
 #[test]
@@ -143,7 +153,7 @@ fn what_is_forgotten_is_not_held() {
     let forgot = remembers.applies("!3");
     assert_eq!(forgot.log.branches().count(), BRANCHES_MAX);
     assert_eq!(absent.step(&forgot), Step::SetAside);
-    assert_eq!(absent.tracker.check_snapshot(&forgot.log), Install::Leave);
+    assert_eq!(absent.installs(&forgot), Install::Leave);
     assert_eq!(
         [absent.meets(&forgot, Peer::Serves), forgot.meets(&absent, Peer::Waits)],
         [Meeting::Leave, Meeting::Refuse]
@@ -163,17 +173,15 @@ fn a_position_that_may_lag_can_show_a_loss_but_permits_no_deletion() {
 fn copies_from_before_the_first_marker_link_but_are_not_overwritten() {
     let old = Member::unrecorded(true).applies("a b");
     let upgraded = old.applies("c !1 d");
-    for other in [&old, &upgraded] {
+    for other in [&old.applies("c"), &upgraded] {
         assert_eq!([old.meets(other, Peer::Serves), other.meets(&old, Peer::Waits)], [Meeting::Link; 2]);
-        assert_eq!(
-            (old.step(other), old.tracker.check_snapshot(&other.log)),
-            (Step::SetAside, Install::Leave)
-        );
+        assert_eq!((old.step(other), old.installs(&other)), (Step::SetAside, Install::Leave));
     }
     for safe in [Member::unrecorded(false), old.stores("c !1")] {
-        assert_eq!(safe.tracker.check_snapshot(&upgraded.log), Install::Overwrite);
+        assert_eq!(safe.installs(&upgraded), Install::Overwrite);
     }
     assert_eq!(old.applies("x y z").step(&upgraded), Step::Choose);
+    assert_eq!(old.stores("x y z").step(&upgraded), Step::SetAside, "a deposed leader's tail is no fork");
 }
 
 #[test]

@@ -130,8 +130,12 @@ impl Tracker {
         self.rivals.contains(&member)
     }
 
-    /// Decides on a snapshot that is later than the state.
-    pub fn check_snapshot(&self, snapshot: &Lineage) -> Install {
+    /// Decides on a peer's snapshot that ends at `index`.
+    pub fn check_snapshot(&self, snapshot: &Lineage, index: u64) -> Install {
+        // The log may have overtaken a snapshot while that was loaded.
+        if self.applied.head().is_some_and(|head| index <= head.index) {
+            return Install::Refuse;
+        }
         let comparison = compare(&self.state(0), &Position::of_state(snapshot.clone()));
         // A state from before the first marker lies below that marker, if the tail has it.
         let first_marker =

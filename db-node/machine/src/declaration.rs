@@ -41,6 +41,9 @@ pub enum Sender {
 }
 
 /// What a command means to the users. Copies of a store are compared by their writes alone.
+///
+/// A build counts a call that it does not know as a write. So a new command must be one too, or the replicas of a group
+/// would record different last writes during its upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// A user or an operator has asked for it, or it is a step of what they asked for.

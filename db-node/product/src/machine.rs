@@ -46,8 +46,8 @@ impl StateMachine for ProductDb {
     }
 
     fn is_write(command: &[u8]) -> bool {
-        let body = Command::peek(command).and_then(|it| it.body);
-        body.is_some_and(|body| command_row(&body).effect == Effect::Write)
+        let call = Command::peek(command);
+        call.is_some_and(|call| call.body.is_none_or(|body| command_row(&body).effect == Effect::Write))
     }
 
     fn command_sender(command: &[u8]) -> Sender {
@@ -70,11 +70,11 @@ impl StateMachine for ProductDb {
             Ok(command) => command,
             Err(Malformed(why)) => return refused(Refusal::new(Code::MalformedRequest, why)),
         };
-        self.system.note(row.effect);
         // Before deduplication: the build that logged this may not have known the command, and recorded nothing.
         if let Err(refusal) = self.system.require(row.since) {
             return refused(refusal);
         }
+        self.system.note(row.effect);
         let Some(Identity { key, fingerprint }) = identity else {
             return self.execute(now, row.on_full_disk, &request).unwrap_or_else(refused);
         };

@@ -250,8 +250,7 @@ async fn execute_later(shared: Arc<Shared>, wanted: Wanted, command: Bytes) -> R
     shared.admit(wanted).await?;
     let _pass = shared.gate.pass().await;
     if shared.guard.as_ref().is_some_and(|guard| guard.is_rebuild(wanted)) {
-        Ledger::check(&command).map_err(|malformed| Failure::Malformed(malformed.0))?;
-        return shared.group.execute_unchecked(command).await;
+        return shared.group.execute_despite_alarms(command).await;
     }
     shared.group.execute(command).await
 }

@@ -55,16 +55,17 @@ impl SnapshotReceiver {
         validate::snapshot(vote, &meta, known)?;
         let _guard = self.installing.lock().await;
         tracing::info!(snapshot = %meta, "installing a snapshot");
-        // openraft declines a snapshot that ends before its commit index.
-        let later = meta.last_log_id.filter(|id| Some(*id) > self.log.committed());
+        let index = meta.last_log_id.map_or(0, |id| id.index);
         let load = move || {
             let loaded = self.replica.load(file.records()?);
             if let Err(ReplicaError::Storage(error)) = &loaded {
                 file.note_failure(error);
             }
-            let admitted = loaded.and_then(|state| match later {
-                Some(id) => self.replica.admit(&state, id.index).map(|()| state),
-                None => Ok(state),
+            // openraft declines a snapshot that the state covers, and its reply tells the leader so.
+            let is_covered = self.replica.trail().state().applied.is_some_and(|own| index <= own.index);
+            let admitted = loaded.and_then(|state| match is_covered {
+                true => Ok(state),
+                false => self.replica.admit(&state, index).map(|()| state),
             });
             admitted.map_err(|error| error.to_string())
         };

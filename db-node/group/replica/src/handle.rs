@@ -380,9 +380,14 @@ impl GroupHandle {
     /// Submits a command at once. The future yields the state machine's response when the command is durable
     /// on a quorum and applied. Of the failures, only [`Failure::OutcomeUnknown`] may have taken effect.
     pub fn execute(&self, command: Bytes) -> Answer {
-        if let Some(why) = self.alarms.against_commands() {
-            return Answer::failed(Failure::Unavailable(why));
+        match self.alarms.against_commands() {
+            Some(why) => Answer::failed(Failure::Unavailable(why)),
+            None => self.execute_despite_alarms(command),
         }
+    }
+
+    /// As [`GroupHandle::execute`], whatever alarm is raised.
+    pub fn execute_despite_alarms(&self, command: Bytes) -> Answer {
         match (self.check)(&command) {
             Ok(()) => Answer { gate: self.gate.clone(), ..self.execute_unchecked(command) },
             Err(malformed) => Answer::failed(Failure::Malformed(malformed.0)),
@@ -463,6 +468,32 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_waits_for_a_marker_that_follows_the_latest_connection() {
+        let ((commands, mut log), markers) = (mpsc::channel(8), Markers::default());
+        let gate = Some(Arc::new(Gate { markers: markers.clone(), clock: LogClock::default() }));
+        let (status, checksum) = (Arc::new(GroupStatus::default), Arc::new(|_| (0, 0)));
+        let group = GroupHandle {
+            gate,
+            ..GroupHandle::new(|_| Ok(()), commands, mpsc::channel(1).0, status, checksum)
+        };
+        tokio::spawn(group.clone().commit_markers());
+        let commit = |command: Command| command.answer.send(Ok(command.command)).unwrap();
+        let (first_marker, mut write) = (log.recv().await.unwrap(), group.execute("write".into()));
+        markers.note_connection();
+        commit(first_marker);
+        commit(log.recv().await.unwrap());
+        let second_marker = log.recv().await.unwrap();
+        assert!(agora_lineage::is_marker(&second_marker.command) && (&mut write).now_or_never().is_none());
+        commit(second_marker);
+        assert_eq!(write.await, Ok("write".into()));
+
+        let write = group.execute("write".into());
+        commit(log.recv().await.unwrap());
+        markers.note_connection();
+        assert!(matches!(write.await, Err(Failure::OutcomeUnknown(_))), "its marker is never committed");
+    }
 
     #[tokio::test]
     async fn checksums_run_one_at_a_time_from_a_bounded_queue() {

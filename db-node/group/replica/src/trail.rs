@@ -144,10 +144,10 @@ impl Trail {
     }
 
     /// Whether a snapshot with this lineage may replace the state.
-    pub(crate) fn admit_snapshot(&self, snapshot: &Lineage) -> Result<(), &'static str> {
-        match self.track(|tracker| tracker.check_snapshot(snapshot)) {
+    pub(crate) fn admit_snapshot(&self, snapshot: &Lineage, index: u64) -> Result<(), &'static str> {
+        match self.track(|tracker| tracker.check_snapshot(snapshot, index)) {
             Install::Overwrite => Ok(()),
-            Install::Refuse => Err("the snapshot is from another branch of the log"),
+            Install::Refuse => Err("the snapshot does not continue this node's state"),
             Install::Leave => {
                 self.leave();
                 Err("the snapshot is not known to have this node's writes")

@@ -254,6 +254,25 @@ mod tests {
     }
 
     #[test]
+    fn a_start_applies_the_log_up_to_the_commit_that_the_wal_has_noted() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = Identity { cluster: "c".into(), node: "n".into(), database: "customer".into() };
+        let directory = Directory::open(root.path(), &identity).unwrap();
+        let (log, replica) = (directory.log(), Replica::open(kind(), directory.state()).unwrap());
+        restore(&log, kind(), DISK, 3, None).unwrap();
+        log.write(bootstrap_writes()).unwrap();
+        append(&log, 1..=5);
+        let commit =
+            prost::Message::encode_to_vec(&agora_proto::repair::EntryId { index: 3, era: 1, leader: 0 });
+        log.write(LogBatch { meta: vec![("commit", Some(commit))], ..LogBatch::default() }).unwrap();
+        let mut durable = restore(&log, kind(), DISK, 3, None).unwrap();
+        replay_committed(&replica, &log, &mut durable).unwrap();
+        lineage::note_start(replica.trail(), &durable);
+        let position = replica.trail().position();
+        assert_eq!((position.applied.map(|it| it.index), position.last_index()), (Some(3), 5));
+    }
+
+    #[test]
     fn an_incomplete_or_corrupt_log_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let log = log(&root);

@@ -205,7 +205,7 @@ impl System {
         true
     }
 
-    /// Must see the effect of every command of the database, so that the other stores hear of its writes.
+    /// Must see the effect of every command that the version in force admits, so that the other stores hear of its writes.
     pub fn note(&mut self, effect: Effect) {
         if effect == Effect::Write && self.cluster.version >= cluster::BRANCHES {
             self.note_new_writes();

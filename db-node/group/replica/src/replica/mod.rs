@@ -473,7 +473,7 @@ impl Replica {
         self.install_loaded(self.load(records)?, position)
     }
 
-    /// Checks that a peer's snapshot at `index`, which is later than the state, may replace it.
+    /// Checks that a peer's snapshot at `index` may replace it.
     ///
     /// # Errors
     /// The snapshot is not known to have all writes of the state.
@@ -482,7 +482,7 @@ impl Replica {
         if lineage.head().is_some_and(|head| head.is_recorded() && head.index != index) {
             return Err(ReplicaError::Refused("the snapshot's branches do not end at its position"));
         }
-        self.core.trail.admit_snapshot(lineage).map_err(ReplicaError::Refused)
+        self.core.trail.admit_snapshot(lineage, index).map_err(ReplicaError::Refused)
     }
 
     /// Builds a state beside this one, for [`Replica::install_loaded`].

@@ -301,7 +301,7 @@ impl Broadcast {
         if state.slot <= process.state.slot {
             return true;
         }
-        match process.tracker.check_snapshot(&state.lineage) {
+        match process.tracker.check_snapshot(&state.lineage, state.slot.0) {
             Install::Overwrite => {
                 process.tracker.set_applied(state.lineage.clone());
                 process.proposed_marker = None;

@@ -208,7 +208,8 @@ impl<G: Group> Judge<G> {
             assert!(!own.has_left, "{FALSE_ALARM}, but member {at} has left");
             for (other, theirs) in &reports {
                 let found = compare(&own.position, &theirs.position);
-                let is_alarm = found.relation == Relation::Diverged || found.logs != Logs::OneLine;
+                let is_alarm = found.relation == Relation::Diverged
+                    || !matches!(found.logs, Logs::OneLine | Logs::Disputed);
                 assert!(!is_alarm, "{FALSE_ALARM}, but members {at} and {other} compare as {found:?}");
             }
         }
