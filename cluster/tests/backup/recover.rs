@@ -107,11 +107,10 @@ fn a_recovery_asks_before_it_passes_over_an_unreadable_copy_unless_that_had_stop
         until_version(&file, agora_machine::CLUSTER_VERSION);
         until_replicas_agree("product", 3, &file.data);
         if has_crashed {
-            launcher.crash();
-        } else {
-            done(&["stop"], &file.data);
-            assert_eq!(launcher.ended(), Some(0));
+            done(&["kill", "product-2"], &file.data);
         }
+        done(&["stop"], &file.data);
+        assert_eq!(launcher.ended(), Some(0));
         fs::write(file.data_of("product-2").join("identity"), "corrupt").unwrap();
         let recover = ["recover", "product", "--into", arg(&into), "--accept-loss"];
         if has_crashed {

@@ -26,6 +26,8 @@ pub struct Finding {
     pub writes: Holds,
     /// Whether it has every entry that the other has applied.
     pub applied: Holds,
+    /// Whether that is unknown because it has forgotten the other's branch, and not because the other has none yet.
+    pub is_forgotten: bool,
     /// Whether the two have different entries with the same index and era.
     pub is_contradicted: bool,
     /// Whether the other's tail would win an election against entries that this copy has applied.
@@ -95,7 +97,8 @@ impl Comparison {
             (Holds::No, Holds::No) => Logs::Forked,
             _ if by_copy.is_outranked || by_other.is_outranked => Logs::Disputed,
             (Holds::Yes, _) | (_, Holds::Yes) => Logs::OneLine,
-            _ if copy.is_recorded() && other.is_recorded() => Logs::Forgotten,
+            // A member may reach its first marker between its hello and the reply, so only the findings can tell.
+            _ if by_copy.is_forgotten || by_other.is_forgotten => Logs::Forgotten,
             _ => Logs::Unrecorded,
         };
         let generation = copy.generation.cmp(&other.generation);
@@ -169,6 +172,7 @@ impl Position {
         Finding {
             writes,
             applied,
+            is_forgotten: applied == Holds::Unknown && other.is_recorded(),
             is_contradicted: tail == Tail::Spliced,
             is_outranked: tail == Tail::Outranking,
         }

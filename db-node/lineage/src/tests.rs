@@ -185,6 +185,15 @@ fn copies_from_before_the_first_marker_link_but_are_not_overwritten() {
 }
 
 #[test]
+fn a_member_that_reaches_its_first_marker_during_a_handshake_stays() {
+    let at_hello = Member::unrecorded(true).applies("a");
+    let at_reply = at_hello.applies("!1");
+    let peer = at_reply.applies("b").position();
+    let finding = peer.examine(&at_hello.position().summary());
+    assert_eq!(meet(&at_reply.position(), &peer.summary(), finding, Peer::Serves), Meeting::Link);
+}
+
+#[test]
 fn a_recovery_outranks_the_copy_that_it_passed_over_but_does_not_delete_it() {
     let former = common().applies("order").position();
     let recovered = |entries| Position { generation: 1, ..common().applies(entries).position() };

@@ -106,23 +106,39 @@ impl From<&repair::Position> for Position {
 }
 
 impl From<Finding> for pb::Finding {
-    fn from(Finding { writes, applied, is_contradicted, is_outranked }: Finding) -> pb::Finding {
+    fn from(
+        Finding { writes, applied, is_forgotten, is_contradicted, is_outranked }: Finding,
+    ) -> pb::Finding {
         let known = |holds| match holds {
             Holds::Yes => Some(true),
             Holds::No => Some(false),
             Holds::Unknown => None,
         };
-        pb::Finding { has_writes: known(writes), has_applied: known(applied), is_contradicted, is_outranked }
+        pb::Finding {
+            has_writes: known(writes),
+            has_applied: known(applied),
+            is_forgotten,
+            is_contradicted,
+            is_outranked,
+        }
     }
 }
 
 impl From<pb::Finding> for Finding {
-    fn from(pb::Finding { has_writes, has_applied, is_contradicted, is_outranked }: pb::Finding) -> Finding {
+    fn from(
+        pb::Finding { has_writes, has_applied, is_forgotten, is_contradicted, is_outranked }: pb::Finding,
+    ) -> Finding {
         let holds = |known| match known {
             Some(true) => Holds::Yes,
             Some(false) => Holds::No,
             None => Holds::Unknown,
         };
-        Finding { writes: holds(has_writes), applied: holds(has_applied), is_contradicted, is_outranked }
+        Finding {
+            writes: holds(has_writes),
+            applied: holds(has_applied),
+            is_forgotten,
+            is_contradicted,
+            is_outranked,
+        }
     }
 }

@@ -149,15 +149,18 @@ impl Trail {
             Install::Overwrite => Ok(()),
             Install::Refuse => Err("the snapshot does not continue this node's state"),
             Install::Leave => {
-                self.leave();
-                Err("the snapshot is not known to have this node's writes")
+                let why = "the snapshot is not known to have this node's writes";
+                self.leave(why);
+                Err(why)
             }
         }
     }
 
     /// From now on the member exchanges nothing with its peers, so it neither votes nor counts in a quorum.
-    pub fn leave(&self) {
-        self.0.has_left.store(true, Ordering::Relaxed);
+    pub fn leave(&self, why: &str) {
+        if !self.0.has_left.swap(true, Ordering::Relaxed) {
+            tracing::warn!(why, "this node leaves its group");
+        }
     }
 
     pub fn has_left(&self) -> bool {

@@ -133,7 +133,10 @@ impl Driver {
                 self.pending.abandon(REMOVED);
             }
             if self.pending.is_rolled_back() {
-                self.sinks.log.trail.leave();
+                self.sinks
+                    .log
+                    .trail
+                    .leave("its group has committed a request of it that it does not remember");
             }
             self.pending.release_if_cut_off(self.member.is_cut_off(), self.timers.heartbeat);
             self.note_finished_batches();

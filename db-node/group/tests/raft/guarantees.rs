@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use agora_group::{Failure, GroupHandle};
+use agora_machine::TableId;
 use futures::future::join_all;
 
 use super::group::{Group, Written, add_one, eventually, write};
@@ -193,7 +194,10 @@ async fn a_member_behind_the_purged_log_gets_a_durable_snapshot() {
     add_one(&[group.handle(away)], "after").await;
     let after = group.value(away, "after").await;
     assert!(after > 0, "and now it is applied there, too");
-    let sum = group.handle(away).checksum().await.unwrap();
+    // A restart adds markers to the log, and so changes the checksum.
+    let counters = |group: &Group| Vec::from_iter(group.handle(away).snapshot().unwrap().1.table(TableId(1)));
+    let before = counters(&group);
+    assert_eq!(before.len(), names.len() + 1);
     // Both the installed snapshot and the purged logs survive a restart.
     for member in 0..3 {
         group.kill(member).await;
@@ -202,7 +206,7 @@ async fn a_member_behind_the_purged_log_gets_a_durable_snapshot() {
         group.restart(member).await;
     }
     assert_eq!(group.value(away, "after").await, after);
-    assert_eq!(group.handle(away).checksum().await.unwrap().1, sum.1);
+    assert!(counters(&group) == before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -133,7 +133,8 @@ impl Handshake {
             // The stamps that a peer on another branch has seen may be those of an old copy of this node.
             Meeting::Refuse => return Err(FORKED.into()),
             Meeting::Link if !self.is_shown_unknown_stamp(&note) => {}
-            Meeting::Link | Meeting::Leave => self.notes.leave(),
+            Meeting::Link => self.notes.leave("a peer has seen a stamp of it that it lacks"),
+            Meeting::Leave => self.notes.leave("its log can't be joined with a peer's"),
         }
         self.admit(peer, &note, extension).map(|()| note)
     }

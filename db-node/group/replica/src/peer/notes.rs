@@ -98,7 +98,7 @@ pub struct Notes {
 impl Notes {
     pub fn new(stamps: Option<Stamps>, trail: Trail) -> Notes {
         if stamps.as_ref().is_some_and(Stamps::is_old_copy) {
-            trail.leave();
+            trail.leave("it had left before this start");
         }
         Notes { stamps, trail, ..Notes::default() }
     }
@@ -117,8 +117,8 @@ impl Notes {
     }
 
     /// Leaves the group for good: a restart does not undo it.
-    pub(super) fn leave(&self) {
-        self.trail.leave();
+    pub(super) fn leave(&self, why: &str) {
+        self.trail.leave(why);
         self.stamps.iter().for_each(Stamps::mark_as_old_copy);
     }
 

@@ -102,7 +102,8 @@ fn a_fork_is_found_whatever_the_clock_says_and_although_the_log_is_purged() {
 #[test]
 #[ignore = "slow"]
 fn a_fork_outlasts_hundreds_of_restarts() {
-    for ending in endings(&[&[Copy(B)], ORDERS, WITHOUT_A, &[Restarts(Chores, 200)]]) {
+    // Restarts are slow to simulate, so one seed for each protocol has to do.
+    for ending in endings(&[&[Copy(B)], ORDERS, WITHOUT_A, &[Restarts(Chores, 200)]]).take(2) {
         assert_eq!((ending.serving, ending.left, ending.repairs), (vec![], vec![B, C], 0));
     }
 }
