@@ -1,4 +1,4 @@
-//! Begins a new branch of the log after this member's start, and after each new connection to a peer.
+//! Begins a new branch of the log after this member's start, and after each new connection to or from a peer.
 //!
 //! A member that was rolled back has either restarted or, if its memory was rolled back too, lost its connections. It
 //! can't tell that from an ordinary restart or reconnect, so it commits a marker after each, and holds back its

@@ -108,6 +108,8 @@ impl PeerService {
         if !self.admits(hello, replies).await {
             return Ok(());
         }
+        // A peer's acknowledgements can arrive here before this member has dialed it again.
+        self.links.notes().markers.note_connection();
         let _incoming = self.links.incoming(from.member());
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT));
         let caller = Arc::new(Caller {

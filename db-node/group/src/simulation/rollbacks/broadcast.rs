@@ -338,7 +338,9 @@ impl Broadcast {
             Some(run) => process.links.insert(to, run),
             None => process.links.remove(&to),
         };
-        process.occasions += u64::from(run.is_some() && run != before);
+        if run.is_some() && run != before {
+            [at, to].into_iter().for_each(|end| self.process(end).occasions += 1);
+        }
         if before.is_some() && run != before {
             self.step(at, Input::PeerLost { peer: id(to) });
         }

@@ -116,6 +116,13 @@ fn a_machine_that_is_reverted_with_its_memory_begins_a_new_branch() {
     }
 }
 
+/// With this seed, a peer dials the reverted machine and confirms the slot that the machine has just filled anew.
+#[test]
+fn a_reverted_machine_waits_for_a_marker_after_a_peer_has_dialed_it() {
+    let seed = 1_034_954_774_249;
+    assert!(tell::<Broadcast>(seed, &Story::draw(seed), None).acknowledged > 0);
+}
+
 #[test]
 fn a_fork_that_lacks_no_write_needs_no_operator() {
     for ending in endings(&[&[Copy(B), Run(Chores, 200), Wait(1200)], WITHOUT_A, ORDERS]) {
