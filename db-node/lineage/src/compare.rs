@@ -188,7 +188,8 @@ impl Position {
             _ if self.generation != other.generation => Tail::Open,
             Ordering::Greater => Tail::Overruled,
             Ordering::Equal if has_applied_another => Tail::Overruled,
-            Ordering::Less if has_applied_another => Tail::Outranking,
+            // A later era begins with all that was committed before it, so its log can't end earlier either.
+            Ordering::Less if has_applied_another || index < self.applied_index() => Tail::Outranking,
             Ordering::Equal | Ordering::Less => Tail::Open,
         }
     }
@@ -205,7 +206,7 @@ enum Tail {
     Overruled,
     /// This log has other entries with the same index and era, which only a rollback can cause.
     Spliced,
-    /// They would win an election, but this log has applied others in their place. A rollback can cause that, and so can
-    /// a catch-up that has not reached its leader's era yet.
+    /// The other log would win an election, but lacks entries that this one has applied. A rollback can cause that, and so
+    /// can a catch-up that has not reached its leader's era yet.
     Outranking,
 }

@@ -123,6 +123,14 @@ fn a_reverted_machine_waits_for_a_marker_after_a_peer_has_dialed_it() {
     assert!(tell::<Broadcast>(seed, &Story::draw(seed), None).acknowledged > 0);
 }
 
+/// With these seeds, a member accepts an epoch that its rolled-back coordinator forgets, and the others go on in an earlier one.
+#[test]
+fn a_member_in_a_forgotten_epoch_does_not_serve_beside_its_group() {
+    for seed in [174_359_544_104, 174_359_545_008, 174_359_545_052] {
+        assert!(tell::<Broadcast>(seed, &Story::draw(seed), None).acknowledged > 0);
+    }
+}
+
 #[test]
 fn a_fork_that_lacks_no_write_needs_no_operator() {
     for ending in endings(&[&[Copy(B), Run(Chores, 200), Wait(1200)], WITHOUT_A, ORDERS]) {
