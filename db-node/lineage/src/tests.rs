@@ -175,7 +175,7 @@ fn copies_from_before_the_first_marker_link_but_are_not_overwritten() {
     let upgraded = old.applies("c !1 d");
     for other in [&old.applies("c"), &upgraded] {
         assert_eq!([old.meets(other, Peer::Serves), other.meets(&old, Peer::Waits)], [Meeting::Link; 2]);
-        assert_eq!((old.step(other), old.installs(&other)), (Step::SetAside, Install::Leave));
+        assert_eq!((old.step(other), old.installs(other)), (Step::SetAside, Install::Leave));
     }
     for safe in [Member::unrecorded(false), old.stores("c !1")] {
         assert_eq!(safe.installs(&upgraded), Install::Overwrite);

@@ -417,7 +417,8 @@ fn a_snapshot_with_conflicting_memberships_is_rejected_and_logged_once() {
         let node = Stream::open(&world, u64::MAX, leader).await.1;
         let (mut stream, other) = Stream::open(&world, node, victim).await;
         let (term, index) = (world.term(leader).unwrap(), world.handle(victim).unwrap().status().applied);
-        let log_id = Some(pb::LogId { term, node, index: index + 10 });
+        let end = pb::LogId { term, node, index: index + 10 };
+        let log_id = Some(end);
         let members =
             |nodes: &[u64]| Some(pb::StoredMembership { log_id, membership: Some(membership(nodes)) });
         let snapshot = |named, in_position| {
@@ -429,7 +430,7 @@ fn a_snapshot_with_conflicting_memberships_is_rejected_and_logged_once() {
             Request::Snapshot(pb::SnapshotChunk {
                 vote,
                 last,
-                chunk: Some(only_chunk(lineage_of(&world, victim), log_id.unwrap())),
+                chunk: Some(only_chunk(lineage_of(&world, victim), end)),
             })
         };
         let both = [node, other];
