@@ -8,7 +8,8 @@ use agora_storage::{HistoryDb, StorageError};
 
 use super::compactor::Upkeep;
 use super::history::HistoryDisk;
-use super::{Core, Flush, LoadedState, Replica, ReplicaError};
+use super::saver::Flush;
+use super::{Core, LoadedState, Replica, ReplicaError};
 use crate::handle::{StoreStep, Stores};
 
 /// The history tables above this one are indexes. They are in no snapshot.
