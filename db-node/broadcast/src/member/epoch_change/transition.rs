@@ -333,12 +333,13 @@ impl Member {
             self.on_entries_purged(from);
             return;
         }
-        let before = tip.slot;
+        let (before, mut is_contradicted) = (tip.slot, false);
         for entry in entries.into_iter().filter(|entry| entry.sequence.slot > before) {
             let matches_target =
                 transition.start.target.epoch_at(entry.sequence.slot) == Some(entry.sequence.epoch);
             let mut next = tip.clone();
             if !matches_target || next.follow(&entry).is_err() {
+                is_contradicted = matches_target && entry.sequence.slot == tip.slot.next();
                 break;
             }
             *tip = next;
@@ -349,6 +350,10 @@ impl Member {
             transition.attempt = 0;
             self.change.last_progress = self.now.monotonic;
             self.advance_transition();
+        } else if is_contradicted {
+            // A member that was rolled back has filled a slot twice in one epoch, so no entry can continue this log. The
+            // driver decides whether a snapshot may replace it.
+            self.on_entries_purged(from);
         } else if before < transition.start.target.base().1 {
             // This peer has the entries, but the target's shape does not cover them. Ask for the peer's
             // shape.

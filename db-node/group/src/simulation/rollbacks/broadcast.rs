@@ -49,6 +49,8 @@ struct Process {
     unsynced: VecDeque<(PersistId, Vec<Write>)>,
     /// The run at the other end of each connection. That may have ended since the last keepalive.
     links: BTreeMap<usize, u64>,
+    /// The highest incarnation that it has met of each disk. The real stamps find all that this does, and more.
+    met: BTreeMap<DiskId, Incarnation>,
     /// The start and each connection since, and how many of those the last committed marker follows.
     occasions: u64,
     covered: u64,
@@ -323,12 +325,19 @@ impl Broadcast {
         let serves = if theirs.serves { Peer::Serves } else { Peer::Waits };
         match meet(&own.position, &reply, theirs.position.examine(&hello), serves) {
             _ if self.setup.bug == Some(Bug::NoComparison) => {}
-            Meeting::Link => {}
+            Meeting::Link if !self.is_known_as_old_copy(at, to) => {}
             Meeting::Refuse => return false,
-            Meeting::Leave => self.machines[at].disk.has_left = true,
+            Meeting::Link | Meeting::Leave => self.machines[at].disk.has_left = true,
         }
         self.process(at).tracker.hear(to, &reply);
         !self.shuns(at, to) && !self.shuns(to, at)
+    }
+
+    fn is_known_as_old_copy(&mut self, at: usize, to: usize) -> bool {
+        let Durable { disk, incarnation, .. } = self.machines[at].disk.durable;
+        let highest = self.process(to).met.entry(disk).or_insert(incarnation);
+        *highest = incarnation.max(*highest);
+        incarnation < *highest
     }
 
     fn keep_link(&mut self, at: usize, to: usize) {
@@ -359,6 +368,7 @@ impl Broadcast {
         match event {
             Event::Arrive { from, .. } if self.shuns(at, from) => {}
             Event::Arrive { from, message } => {
+                tracing::trace!(at, from, now = ?self.now, body = ?message.body);
                 self.step(at, Input::Receive { from: id(from), message: *message })
             }
             Event::Snapshot { from, epoch, base, state } => {
@@ -418,7 +428,7 @@ impl Group for Broadcast {
         tracker.accept(era(disk.durable.accepted));
         let durable = Durable { applied: state.slot, applied_epoch: state.epoch, ..disk.durable.clone() };
         let config = Config { seed: random(), ..Config::new(id(at), u16::try_from(members).unwrap()) };
-        let (unsynced, links, proposed_marker, own_requests, held) = Default::default();
+        let (unsynced, links, met, proposed_marker, own_requests, held) = Default::default();
         *process = Some(Process {
             run: random(),
             member: Member::new(config, durable, now),
@@ -426,6 +436,7 @@ impl Group for Broadcast {
             tracker,
             unsynced,
             links,
+            met,
             occasions: 1,
             covered: 0,
             proposed_marker,
@@ -521,6 +532,7 @@ impl Group for Broadcast {
         let Machine { disk, process, .. } = &self.machines[at];
         let (process, has_left) = (process.as_ref()?, disk.has_left);
         let mut position = process.tracker.position(0);
+        tracing::trace!(at, links = ?process.links.keys(), status = ?process.member.status());
         if self.setup.bug == Some(Bug::TailIsApplied) {
             position.applied = position.log.head();
         }

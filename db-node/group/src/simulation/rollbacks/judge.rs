@@ -4,6 +4,9 @@
 //!    without it beside that copy.
 //! 2. **No two replicas differ unnoticed.** Members that serve together end up with the same writes.
 //! 3. **Without a rollback, nobody is called diverged,** no member leaves, and all serve in the end.
+//!
+//! With a rollback, no member may wait for ever in silence: beside a group that serves, each one serves or has left. If none
+//! serves, one has left or two refuse each other, which `health` explains.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -245,14 +248,16 @@ impl<G: Group> Judge<G> {
                 (self.ending(), Vec::from_iter(self.members().map(|at| self.applied_index(at))));
             tracing::debug!(reports = ?self.reports());
             let has_converged = ending.serving.iter().all(|at| applied[*at] == applied[ending.serving[0]]);
-            let is_decided = ending.serving.len() + ending.left.len() == self.setup.members
-                || self.has_rollback && ending.serving.is_empty() && !ending.left.is_empty();
+            // A dispute may end by itself, so it gets all the time there is.
+            let is_decided =
+                self.is_decided(&ending) && !(ending.serving.is_empty() && ending.left.is_empty());
             if before.replace((ending, applied)) == before && has_converged && is_decided {
                 break;
             }
         }
         let ending = self.ending();
         assert!(self.has_rollback || ending.serving.len() == self.setup.members, "{FALSE_ALARM}: {ending:?}");
+        assert!(self.is_decided(&ending), "a member neither serves nor leaves: {ending:?}");
         for (at, other) in ending.serving.iter().flat_map(|at| self.members().map(move |other| (*at, other)))
         {
             let [own, theirs] = [at, other].map(|at| self.group.applied(at));
@@ -263,6 +268,15 @@ impl<G: Group> Judge<G> {
             assert!(missed.is_empty(), "{LAST_COPY}: {at} serves without {missed:?}, which {other} has");
         }
         ending
+    }
+
+    fn is_decided(&self, Ending { serving, left, .. }: &Ending) -> bool {
+        let reports = self.reports();
+        let refuses = |own: &Report| {
+            reports.values().any(|other| compare(&own.position, &other.position).logs != Logs::OneLine)
+        };
+        serving.len() + left.len() == self.setup.members
+            || serving.is_empty() && (!left.is_empty() || reports.values().any(refuses))
     }
 
     fn applied_index(&self, at: usize) -> Option<u64> {

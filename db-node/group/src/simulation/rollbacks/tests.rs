@@ -131,6 +131,14 @@ fn a_member_in_a_forgotten_epoch_does_not_serve_beside_its_group() {
     }
 }
 
+/// With these seeds, a reverted machine fills a slot anew, so long before the end of its branch that no digest is left.
+#[test]
+fn a_member_whose_log_no_entry_continues_catches_up_from_a_snapshot() {
+    for seed in [311_032_597_608, 311_032_597_659, 311_032_599_427, 311_032_599_671] {
+        assert!(tell::<Broadcast>(seed, &Story::draw(seed), None).serving.len() >= 2);
+    }
+}
+
 #[test]
 fn a_fork_that_lacks_no_write_needs_no_operator() {
     for ending in endings(&[&[Copy(B), Run(Chores, 200), Wait(1200)], WITHOUT_A, ORDERS]) {
