@@ -25,6 +25,7 @@ const MANUAL: &[(&str, &str)] = pages![
     "chaos",
     "configuration",
     "console",
+    "copies",
     "course",
     "deployment",
     "disks",

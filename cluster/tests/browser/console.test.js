@@ -10,6 +10,7 @@ import { after, before, test } from "node:test";
 import { eventually, freePorts, launchBrowser, openPage, startAgora } from "./harness.js";
 
 const data = mkdtempSync(join(tmpdir(), "agora-console-"));
+const CUSTOMERS = 1;
 let browser;
 let demo;
 
@@ -19,7 +20,7 @@ async function start(...args) {
 }
 
 before(async () => {
-  const args = ["demo", "--web", "--customers", "2", "--data", data, "--ready-within", "2m"];
+  const args = ["demo", "--web", "--customers", `${CUSTOMERS}`, "--data", data, "--ready-within", "2m"];
   [browser, demo] = await Promise.all([launchBrowser(), start(...args)]);
 });
 
@@ -42,6 +43,12 @@ async function post(url, action, headers = {}) {
   return response.resume().statusCode;
 }
 
+/** The simulated customers fill two cores of a slow machine, so a test that does not need them stops them. */
+async function withoutCustomers(t) {
+  assert.equal(await post(demo.url, { action: "load", customers: 0 }), 204);
+  t.after(() => post(demo.url, { action: "load", customers: CUSTOMERS }));
+}
+
 const sees = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 const tile = (name) => `[data-name="${name}"]`;
 const healthy = (page) => sees(page, "#health", "Healthy · 21 of 21");
@@ -52,7 +59,7 @@ async function act(page, name, label) {
 }
 
 test("watching and actions need the token, the console's Host and its Origin, and valid input", async () => {
-  const load = { action: "load", customers: 2 };
+  const load = { action: "load", customers: CUSTOMERS };
   const { port, origin } = new URL(demo.url);
   for (const [status, action, headers] of [
     [204, load, { origin }],
@@ -92,6 +99,7 @@ test("a taken console port is refused before anything starts", async () => {
 });
 
 test("the demo's shop needs no login, and its pictures no network", async (t) => {
+  await withoutCustomers(t);
   const url = await eventually(() => demo.lines.join("\n").match(/^ +shop +(\S+)/m)?.[1]);
   const page = await openPage(t, browser, url);
   for (const [label, title] of Object.entries({
@@ -111,6 +119,7 @@ test("the demo's shop needs no login, and its pictures no network", async (t) =>
 });
 
 test("each panel links to the manual, and every link from there on resolves", async (t) => {
+  await withoutCustomers(t);
   const page = await openPage(t, browser, demo.url);
   await healthy(page);
   assert.equal(await page.locator("main h2:not(:has(a)), .card:not(:has(h2))").count(), 0);
@@ -139,6 +148,7 @@ test("each panel links to the manual, and every link from there on resolves", as
 });
 
 test("the manual has its pictures, a table of contents and a way back", async (t) => {
+  await withoutCustomers(t);
   const home = await openPage(t, browser, demo.url);
   const [page] = await Promise.all([home.waitForEvent("popup"), home.click('a[href="manual/raft"]')]);
   for (const name of ["Console", "Performance"]) {
@@ -226,7 +236,9 @@ test("the demo survives what its page does to it", async (t) => {
     mkdirSync(join(data, "customer-3.replaced-1"));
     await act(page, "customer-3", "Wipe");
     await sees(page, "#events", "customer-3 lost its disk");
-    assert.doesNotMatch(readdirSync(data).join(), /replaced/);
+    // What was set aside earlier may be a last copy, so only the data of this wipe is deleted.
+    const kept = readdirSync(data).filter((name) => name.includes("replaced"));
+    assert.deepEqual(kept, ["customer-3.replaced-1"]);
     await page.getByRole("button", { name: "Run the audit" }).click();
     await sees(page, '[aria-label="Audit"]', "The books balance");
   });
@@ -268,8 +280,7 @@ test("a node whose disk is corrupted repairs itself, and the events tell how", a
     await healthy(page);
     assert.equal(await repairs("financial-2").count(), 3);
     // On a busy machine, an audit may get no snapshot while customers write.
-    await post(demo.url, { action: "load", customers: 0 });
-    t.after(() => post(demo.url, { action: "load", customers: 2 }));
+    await withoutCustomers(t);
     const audits = page.locator("#events p", { hasText: "Audit: " });
     const audit = audits.nth(await audits.count()).or(page.locator("#failure:visible"));
     await page.getByRole("button", { name: "Run the audit" }).click();
