@@ -11,12 +11,15 @@ use agora_customer::CustomerDb;
 use agora_db_client::{Database, Options, Schema};
 use agora_machine::StateMachine;
 use agora_product::ProductDb;
+use agora_proto::admin::Transfer;
+use agora_proto::admin::admin_client::AdminClient;
+use agora_proto::admin::snapshot_part::Part;
 use agora_proto::database::call::Body;
 use agora_proto::database::database_client::DatabaseClient;
 use agora_proto::peer::peer_client::PeerClient;
 use agora_proto::peer::{Hello, Packet, packet};
 use agora_proto::raft::raft_request;
-use agora_proto::snapshot::Chunk;
+use agora_proto::snapshot::{Chunk, Record};
 use agora_proto::{broadcast, database, raft};
 use futures::TryStreamExt;
 use prost::Message;
@@ -37,10 +40,10 @@ async fn customer_nodes_reject_garbage_and_keep_serving() {
     let mut nodes = Nodes::new(3, 1);
     nodes.start_all();
     let members = sockets(&nodes.file.customer);
-    // Use a single-node client. Others hedge a slow call, and the duplicate could advance the state's time
-    // after the checksum is taken.
+    // Use a single-node client. Others hedge a slow call, and the duplicate could change the state
+    // after its records are read.
     let id = create_buyer(&only(&members[0].0, members[0].1), "first").await;
-    let before = checksums_at_rest(&nodes, &members).await;
+    let before = records_at_rest(&nodes, &members).await;
     for (member_id, (me, address)) in members.iter().enumerate() {
         let pinned = only(me, *address);
         let from = &members[(member_id + 1) % 3].0;
@@ -79,7 +82,7 @@ async fn customer_nodes_reject_garbage_and_keep_serving() {
         assert_eq!(buyer(&pinned, "first").await, Some(id), "{me}");
         assert!(nodes.group(me).await.moved.is_empty(), "{me}");
     }
-    assert_eq!(equal_checksums(&nodes, &members).await, before);
+    assert_eq!(records(&nodes, &members).await, before);
     for (me, address) in &members {
         create_buyer(&only(me, *address), me).await;
     }
@@ -93,7 +96,7 @@ async fn product_nodes_reject_garbage_and_keep_serving() {
     let members = sockets(&nodes.file.product);
     // Use a single-node client, as above.
     let id = register_item(&only(&members[0].0, members[0].1), "first").await.id.unwrap();
-    let before = checksums_at_rest(&nodes, &members).await;
+    let before = records_at_rest(&nodes, &members).await;
     for (member_id, (me, address)) in (0_u64..).zip(&members) {
         let pinned = only(me, *address);
         let hello = hello(&nodes, member_id, "raft", ProductDb::RULES, Vec::new());
@@ -109,14 +112,14 @@ async fn product_nodes_reject_garbage_and_keep_serving() {
         assert_rejects_bad_raft_messages(*address, hello).await;
         assert_eq!(item(&pinned, id).await.unwrap().name, "first", "{me}");
     }
-    assert_eq!(equal_checksums(&nodes, &members).await, before);
+    assert_eq!(records(&nodes, &members).await, before);
     for (me, address) in &members {
         register_item(&only(me, *address), me).await;
     }
 }
 
-/// The checksums once every member has written its startup report, and none is retrying it.
-async fn checksums_at_rest(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec<String> {
+/// The records once every member has written its startup report, and none is retrying it.
+async fn records_at_rest(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec<Record> {
     let until = crate::nodes::deadline();
     loop {
         let system = nodes.status(&members[0].0, false).await.and_then(|status| status.system);
@@ -125,10 +128,27 @@ async fn checksums_at_rest(nodes: &Nodes, members: &[(String, SocketAddr)]) -> V
         let all_reported =
             system.is_some_and(|system| system.cluster_version == agora_machine::CLUSTER_VERSION);
         if all_reported && equal_checksums(nodes, members).await == before {
-            return before;
+            return records(nodes, members).await;
         }
         assert!(std::time::Instant::now() < until, "an idle group keeps writing");
     }
+}
+
+/// The state on which all members agree, without the tables that a marker changes. Each link that is admitted brings one.
+async fn records(nodes: &Nodes, members: &[(String, SocketAddr)]) -> Vec<Record> {
+    const TIME_AND_BRANCHES: [u8; 3] = [241, 245, agora_machine::LINEAGE.0];
+    equal_checksums(nodes, members).await;
+    let mut admin = AdminClient::new(channel(members[0].1).await);
+    let mut parts =
+        admin.snapshot(futures::stream::iter([Transfer { table: 0 }])).await.unwrap().into_inner();
+    let mut records = Vec::new();
+    while let Some(part) = parts.message().await.unwrap() {
+        if let Some(Part::Records(batch)) = part.part {
+            records.extend(batch.records.into_iter().filter(|it| !TIME_AND_BRANCHES.contains(&it.key[0])));
+        }
+    }
+    assert!(!records.is_empty());
+    records
 }
 
 /// Invalid address books are rejected, and so is a valid one from a non-member.
