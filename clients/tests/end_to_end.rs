@@ -43,6 +43,10 @@ fn main() -> ExitCode {
     if let Some(code) = agora_cluster::dispatch() {
         return code;
     }
+    // This program has no harness to select tests, and it belongs to the quick suite.
+    if std::env::args().any(|argument| argument == "--ignored") {
+        return ExitCode::SUCCESS;
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let directory = tempfile::tempdir().unwrap();

@@ -221,7 +221,6 @@ fn backups_restore_with_tls() {
     holds("backup", 8, &["kill", "pause"], &["--tls"]);
 }
 
-/// `.ci/run` selects this run by its name, so no other test's name may begin with it.
 #[test]
 #[ignore = "slow"]
 fn everything_may_happen() {
