@@ -82,7 +82,8 @@ async fn customer_nodes_reject_garbage_and_keep_serving() {
         assert_eq!(buyer(&pinned, "first").await, Some(id), "{me}");
         assert!(nodes.group(me).await.moved.is_empty(), "{me}");
     }
-    assert_eq!(records(&nodes, &members).await, before);
+    // The first record is the customer database's own clock.
+    assert_eq!(records(&nodes, &members).await[1..], before[1..]);
     for (me, address) in &members {
         create_buyer(&only(me, *address), me).await;
     }
